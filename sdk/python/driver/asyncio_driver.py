@@ -27,6 +27,7 @@ class Driver:
         self.holds: dict[int, Any] = {}
         self.inboxes: dict[int, asyncio.Queue[Command]] = {}
         self.blocks: set[int] = set()
+        self.candidates: dict[int, baton.aio.Candidate] = {}
         self.tasks: dict[int, asyncio.Task[None]] = {}
         # The `acquire` command and the reporting task of each watched bare hold.
         self.watchers: dict[int, tuple[Command, asyncio.Task[None]]] = {}
@@ -136,11 +137,33 @@ class Driver:
             time.sleep(command["stall_ms"] / 1000)  # noqa: ASYNC251 (the scenario blocks the loop)
         self.holds[command["work"]].check()
 
+    async def op_step(self, command: Command) -> dict[str, bool]:
+        return {"signalled": self.holds[command["work"]].lost.is_set()}
+
     async def op_put(self, command: Command) -> None:
         await self.holds[command["work"]].put(command["key"], command["value"])
 
     async def op_lead(self, command: Command) -> None:
         await self.client.election(command["name"]).run(lambda held: self.work(command, held), command["value"])
+
+    async def op_candidate(self, command: Command) -> None:
+        number = 0
+
+        def on_term(is_leader: bool, term: baton.aio.Hold) -> None:
+            nonlocal number
+            if is_leader:
+                number = next(protocol.work_numbers)
+                self.holds[number] = term
+                emit(command, "started", work=number, token=str(term.token), ended=True)
+            else:
+                emit(command, "stopped", work=number, ended=True)
+
+        election = self.client.election(command["name"])
+        self.candidates[command["id"]] = await election.candidate(command["value"], on_term=on_term)
+
+    async def op_leader(self, command: Command) -> dict[str, object]:
+        candidate = self.candidates[command["target"]]
+        return {**protocol.describe_leader(await candidate.leader()), "leads": candidate.is_leader}
 
     async def op_observe(self, command: Command) -> None:
         async for leader in self.client.election(command["name"]).observe():

@@ -77,8 +77,12 @@ def describe_owner(owner: baton.ShardOwner | None) -> dict[str, str]:
     return {"shard": owner.shard, "worker": owner.worker, "address": owner.address, "token": str(owner.token)}
 
 
+def describe_leader(leader: baton.Leader | None) -> dict[str, str]:
+    return {"token": str(leader.token), "value": leader.value} if leader else {}
+
+
 def emit_leader(command: Command, leader: baton.Leader | None) -> None:
-    emit(command, "leader", **({"token": str(leader.token), "value": leader.value} if leader else {}))
+    emit(command, "leader", **describe_leader(leader))
 
 
 def emit_change(command: Command, event: baton.KeyEvent) -> None:
@@ -107,6 +111,8 @@ def lock_of(client: Any, command: Command) -> Any:
     if command.get("election"):
         return client.election(name).campaign(command.get("value", ""), priority=command.get("priority"))
     options = {"timeout": timeout, "background_release": command.get("background_release", False)}
+    if "limit" in command:
+        return client.semaphore(name, command["limit"], **options)
     return client.rwlock(name, **options).read if command.get("shared") else client.lock(name, **options)
 
 

@@ -23,6 +23,7 @@ class Driver:
         self.client = client
         self.holds: dict[int, Any] = {}
         self.inboxes: dict[int, queue.SimpleQueue[Command]] = {}
+        self.candidates: dict[int, baton.Candidate] = {}
         # For each watched hold, subscribes to its current loss signal.
         self.watchers: dict[int, Callable[[], None]] = {}
         self.workers: dict[int, queue.SimpleQueue[baton.Worker | baton.ShardWorker]] = {}
@@ -143,11 +144,32 @@ class Driver:
             time.sleep(command["stall_ms"] / 1000)
         self.holds[command["work"]].check()
 
+    def op_step(self, command: Command) -> dict[str, bool]:
+        return {"signalled": self.holds[command["work"]].lost.is_set()}
+
     def op_put(self, command: Command) -> None:
         self.holds[command["work"]].put(command["key"], command["value"])
 
     def op_lead(self, command: Command) -> None:
         self.client.election(command["name"]).run(lambda held: self.work(command, held), command["value"])
+
+    def op_candidate(self, command: Command) -> None:
+        number = 0
+
+        def on_term(is_leader: bool, term: baton.Hold) -> None:
+            nonlocal number
+            if is_leader:
+                number = self.begin(command, term)
+            else:
+                emit(command, "stopped", work=number)
+            protocol.conclude(self.await_finish(number), term)
+
+        election = self.client.election(command["name"])
+        self.candidates[command["id"]] = election.candidate(command["value"], on_term=on_term)
+
+    def op_leader(self, command: Command) -> dict[str, object]:
+        candidate = self.candidates[command["target"]]
+        return {**protocol.describe_leader(candidate.leader()), "leads": candidate.is_leader}
 
     def op_observe(self, command: Command) -> None:
         for leader in self.client.election(command["name"]).observe():

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pytest
 
 from ._threaded.client import Client
-from .testing import Cluster, Server
+from .testing import Cluster, Server, _close_after_test
 
 
 @pytest.fixture(scope="session")
@@ -18,8 +18,9 @@ def baton_server() -> Iterator[Server]:
 @pytest.fixture
 def baton_client(baton_server: Server) -> Iterator[Client]:
     """A client of `baton_server`. Its holds are released when the test ends."""
-    with baton_server.client() as client:
-        yield client
+    client = baton_server.client()
+    yield client
+    _close_after_test(client)
 
 
 @pytest.fixture

@@ -105,7 +105,7 @@ class Server:
         """Closes the clients and stops the server, which removes its data. Idempotent."""
         try:
             while self._clients:
-                self._clients.pop().close()
+                _close_after_test(self._clients.pop())
         finally:
             self._process.terminate()
             try:
@@ -115,6 +115,16 @@ class Server:
                 self._process.wait()
             self._stdout.close()
             self._log.close()
+
+
+def _close_after_test(client: Client) -> None:
+    """Also releases the holds that the test has left, which would otherwise delay the next test until they expire."""
+
+    async def forget_bare_holds() -> None:
+        client._inner._engine().forget_bare_holds()
+
+    client._run.clean_up(forget_bare_holds)
+    client.close()
 
 
 class Cluster(Server):

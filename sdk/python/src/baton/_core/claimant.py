@@ -1,8 +1,10 @@
 """The bookkeeping of a lock object: which thread or task has which hold."""
 
+import asyncio
+import contextlib
 import math
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from ..errors import Busy, Closed, Invalid, Lost
 from ..hooks import Operation, Outcome
@@ -10,7 +12,7 @@ from . import wire
 from .engine import Engine, EngineRef
 from .hold import Entry
 from .pickling import Shared
-from .timing import ALLOWANCE, Interrupted
+from .timing import ALLOWANCE, Interrupted, Signal
 from .wire import Json
 from .work import Work
 
@@ -19,14 +21,8 @@ class Ticket(Work):
     """One acquisition. The caller creates it first, so that it can undo the acquisition after an interrupt."""
 
     entry: Entry | None = None
-    # Whether close() ends the wait and signals the holder at once.
-    candidate = False
-
-    @classmethod
-    def for_candidate(cls, owner: object) -> Ticket:
-        ticket = cls(owner, block=True)
-        ticket.candidate = True
-        return ticket
+    # Set for a candidate. Ends the wait, or tells the leader's work to stop.
+    stop: Signal | None = None
 
     def parents(self) -> Iterator[Entry]:
         """Yields the holds that cannot be released while this acquisition waits, innermost first."""
@@ -35,11 +31,16 @@ class Ticket(Work):
                 yield work.entry
 
     def dismiss(self) -> None:
-        self.tenure.dismiss(Lost("the client is closing", "RELEASED"))
+        # A stop can be the result of an enclosing hold's loss.
+        self.tenure.signal_loss()
+        self.tenure.dismiss(Lost("the candidate or its client is closing", "RELEASED"))
 
 
 class Claimant(Shared):
     """Acquires and releases one resource for any number of threads or tasks."""
+
+    # Called whenever the cluster has accepted a request.
+    on_queued: Callable[[], object] | None = None
 
     def __init__(
         self,
@@ -106,15 +107,15 @@ class Claimant(Shared):
         ticket.entry = self._tickets[ticket] = entry
         ticket.client = self.engine
         engine.begin(ticket, str(self), entry)
-        if ticket.candidate:
-            engine.stopping._subscribe(ticket.dismiss)
+        if ticket.stop:
+            ticket.stop._subscribe(ticket.dismiss)
         return entry
 
     async def _acquire(self, engine: Engine, ticket: Ticket, timeout: float | None) -> Entry:
         parent = next(filter(engine.is_current, ticket.parents()), None)
-        stop = engine.closed if engine.is_inside_work(ticket) and not ticket.candidate else engine.stopping
+        stop = ticket.stop or (engine.runs_over if engine.is_inside_run(ticket) else engine.stopping)
         began = self._began or ticket.requested
-        entry = await engine.acquire(self.body, timeout, stop, parent, ticket.enclosure(), began)
+        entry = await engine.acquire(self.body, timeout, stop, parent, ticket.enclosure(), began, self.on_queued)
         if self._max_hold:
             entry.limit_hold(str(self), self._max_hold)
         return entry
@@ -136,53 +137,69 @@ class Claimant(Shared):
         # A lost hold may never be released.
         entry.forfeited._subscribe(lambda: _end_hold(engine, entry, None))
 
-    async def resume(self, entry: Entry, delay: float = 0) -> None:
-        """Confirms a suspended hold, or after a `delay` any hold. Raises `Lost` unless it is valid."""
-        if delay or entry.phase() == "suspended":
-            engine = self.engine()
-            try:
-                if delay:
-                    await entry.stopped.wait(delay)
+    async def confirm(self, entry: Entry) -> bool:
+        """Asks the cluster whether a hold has outlasted an outage. Returns whether it is held."""
+        engine = self.engine()
+        try:
+            with contextlib.suppress(Lost):
                 await entry.confirm(math.inf, engine.stopping)
-            except Interrupted:
-                entry.lose(Lost("the client is closing, so the hold is not resumed", "SUSPENDED"))
-            else:
-                if engine.observers.hooks and not entry.completion:
-                    self._observe_hold(engine, entry)
-        entry.check()
+        except Interrupted:
+            entry.lose(Lost("the client is closing, so the hold is not resumed", "SUSPENDED"))
+        if entry.phase() != "held":
+            return False
+        if engine.observers.hooks and not entry.completion:
+            self._observe_hold(engine, entry)
+        return True
 
-    async def release_early(self, ticket: Ticket) -> Lost | None:
+    async def release_early(self, ticket: Ticket, caller: object) -> Lost | None:
         """Releases on behalf of `Hold.release`. An open block keeps its ticket until it is left."""
         if not ticket.block:
-            return await self.give_back(ticket)
-        return await self._release(ticket)
+            return await self.give_back(ticket, caller=caller)
+        return await self._release(ticket, None, caller)
 
-    async def give_back(self, ticket: Ticket, raised: BaseException | None = None) -> Lost | None:
-        """Ends an acquisition and returns its loss, if any. `raised` is the exception of its work. Idempotent."""
+    async def give_back(
+        self, ticket: Ticket, raised: BaseException | None = None, *, caller: object = None
+    ) -> Lost | None:
+        """Ends an acquisition and returns its loss, if any. Idempotent.
+
+        `raised` is the exception of its work. `caller` is the releasing thread or task, by default the owner.
+        """
         if self._tickets.pop(ticket, None) is None:
             return None
         ticket.is_open, ticket.outer = False, ()
-        error = await self._release(ticket, raised)
-        if ticket.block and ticket.closing:
+        error = await self._release(ticket, raised, caller)
+        if ticket.closing:
             await self.engine().finish_close(ticket.owner)
         return error
 
-    async def _release(self, ticket: Ticket, raised: BaseException | None = None) -> Lost | None:
+    async def _release(self, ticket: Ticket, raised: BaseException | None, caller: object) -> Lost | None:
         engine, entry = self.engine(), ticket.entry
         assert entry is not None
         last = not (self._reentrant and any(e is entry and t is not ticket for t, e in self._tickets.items()))
+        is_owner = caller is None or caller == ticket.owner
+        if last and not entry.ended and (ticket.block or not is_owner):
+            if ticket.block and not is_owner:
+                entry.dismiss(Lost("another thread or task has released the hold", "RELEASED"))
+            entry.end_run()
         # A bare hold is typically released in a `finally` clause.
         cause = sys.exception() if raised is None else raised
-        patience = None if cause is None or isinstance(cause, Exception) else ALLOWANCE
+        is_cancelled = cause is not None and not isinstance(cause, Exception)
+        is_hurried = is_cancelled or (ticket.stop and ticket.stop.is_set())
         try:
             if last:
-                await entry.release(0 if self._background_release else patience)
+                try:
+                    await entry.await_listeners(caller, ALLOWANCE if is_cancelled else math.inf)
+                except asyncio.CancelledError:
+                    await entry.release(0)
+                    raise
+                await entry.release(0 if self._background_release else ALLOWANCE if is_hurried else None)
         finally:
             if last:
                 _end_hold(engine, entry, raised)
-            engine.stopping._unsubscribe(ticket.dismiss)
+            if ticket.stop:
+                ticket.stop._unsubscribe(ticket.dismiss)
             engine.end(ticket)
-        return entry.error()
+        return entry.error() if is_owner or entry.loss() else None
 
 
 def _outcome(error: BaseException) -> Outcome:

@@ -15,7 +15,7 @@ from . import wire
 from .call_order import CallOrder
 from .config import Config, default_label
 from .hold import UNENCLOSED, Enclosure, Entry, Tenure
-from .log import log
+from .log import Warnings, log
 from .observers import Observers
 from .pacing import Pacer
 from .pickling import Shared, check_settings
@@ -28,7 +28,7 @@ from .work import Work, open_blocks
 
 # The resources that exclude other clients. Any other is a registration.
 _QUEUED = ("lock", "election", "semaphore")
-# A shutdown polls, because nothing announces the end of a thread.
+# A shutdown polls, so that the end of a hold or job need not wake it.
 _SHUTDOWN_POLL = 0.02
 
 
@@ -41,13 +41,14 @@ class Engine:
         self.transport = Transport(config)
         self.pacer = Pacer(self.transport)
         self.call_order = CallOrder(config.command_timeout)
-        # close() first stops workers, candidates and waiters, and after the running work everything else.
+        # The stages of close(). It stops workers, candidates and waiters, waits for the runs, and then for bare holds.
         self.stopping = Signal()
+        self.runs_over = Signal()
         self.closed = Signal()
         self.shut_down = Signal()
         # The running workers, each with the time that it may need to stop, even beyond the close timeout.
         self.workers: dict[object, float] = {}
-        # Each returns an error while a worker is unhealthy.
+        # Each returns an error while some background work is unhealthy.
         self.health_checks: set[Callable[[], BatonError | None]] = set()
         # The work that has begun and not ended, by owner.
         self._work: dict[object, set[Work]] = {}
@@ -57,10 +58,13 @@ class Engine:
         self._loop_watcher = self._close_with_loop() if closes_with_loop else None
         self._session: Session | None = None
         self._releasing: ReleasesByName = {}
+        self._warnings = Warnings()
         self._opening: asyncio.Task[None] | None = None
         self._tasks: set[asyncio.Task[Any]] = set()
         self._shutdown: asyncio.Task[None] | None = None
         self._close_deferred = False
+        # Whether close() has left holds to expire.
+        self.has_left_holds = False
         self._reported: SessionState = "idle"
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
@@ -178,9 +182,19 @@ class Engine:
             # A connection that the handler has opened keeps its context, which must not keep the worker alive.
             work.owner = None
 
-    def is_inside_work(self, work: Work) -> bool:
-        """Returns whether an acquisition belongs to other work of this client, and so is served during a shutdown."""
-        return any(other.alive() for other in self._work.get(work.owner, ())) or any(map(self._has, work.outer))
+    def is_inside_run(self, work: Work) -> bool:
+        """Returns whether an acquisition belongs to a run of this client, and so is served during a shutdown."""
+        return any(other.block for other in self._work.get(work.owner, ())) or any(map(self._has, work.outer))
+
+    def forget_bare_holds(self) -> None:
+        """Lets close() release the bare holds. Only a test fixture knows that they are not in use."""
+        for work in self._in_use():
+            if not work.block:
+                self.end(work)
+
+    def _in_use(self) -> list[Work]:
+        """Returns the runs, and the bare holds whose release has not begun."""
+        return [work for owned in self._work.values() for work in owned if work.block or not work.tenure.ended]
 
     async def session(self, deadline: float, *until: Signal) -> Session:
         """Returns the current session once it is not suspended, and opens one if there is none."""
@@ -213,7 +227,14 @@ class Engine:
         if not opened.get("session") or not opened.get("safe_ms"):
             raise BatonError(f"the response to {request.path} describes no session: is the endpoint a Baton server?")
         self._session = Session(
-            self.transport, self.spawn, opened, request.sent, self.config, self._report_state, self._releasing
+            self.transport,
+            self.spawn,
+            opened,
+            request.sent,
+            self.config,
+            self._report_state,
+            self._releasing,
+            self._warnings,
         )
         self._report_state()
 
@@ -225,10 +246,11 @@ class Engine:
         parent: Entry | None = None,
         enclosure: Enclosure = UNENCLOSED,
         began: float | None = None,
+        on_queued: Callable[[], object] | None = None,
     ) -> Entry:
         """Returns a granted entry. After any other outcome, releases the entry in the background.
 
-        The timeout counts from `began`, by default now.
+        The timeout counts from `began`, by default now. `on_queued` is called whenever the cluster accepts the request.
         """
         kind, name = next(iter(body.items()))
         resource = f"{kind} {name!r}"
@@ -257,6 +279,8 @@ class Engine:
                 if parent and parent.session is session:
                     request["parent"] = str(parent.id)
                 is_fresh = await entry.join(request, deadline, latest, stop)
+                if is_fresh and on_queued:
+                    on_queued()
                 if is_fresh and not entry.granted.is_set():
                     queued = True
                     if not await session.await_grant(entry, expiry, stop):
@@ -298,13 +322,13 @@ class Engine:
             enclosure.check()
         raise Closed("the client is closed")
 
-    async def close(self, caller: object, pool: object = None) -> None:
-        """Shuts down. If the shutdown has to wait for a block or `pool` that the caller is in, only begins it."""
+    async def close(self, caller: object, *, is_listener: bool = False) -> None:
+        """Shuts down. Only begins the shutdown for a listener or inside a run, for which it has to wait."""
         shutdown = self._begin_close()
-        own = [*self._work.get(caller, ()), *filter(self._has, open_blocks())]
+        own = [work for work in (*self._work.get(caller, ()), *filter(self._has, open_blocks())) if work.block]
         for work in own:
             work.closing = True
-        if any(work.block for work in own) or (pool and any(work.pool is pool for work in self._running())):
+        if own or is_listener:
             self._close_deferred = True
             return
         await wait_any(math.inf, self.shut_down, self._abandoned)
@@ -341,38 +365,43 @@ class Engine:
         if self._close_deferred:
             await self.close(caller)
 
-    def _running(self) -> list[Work]:
-        """Returns the work that a shutdown waits for, with the bare holds that such work may rely on."""
-        running: list[Work] = []
-        for owned in self._work.values():
-            busy = any(work.delays_shutdown() for work in owned)
-            running += (work for work in owned if (busy and work.alive()) or any(map(self._has, work.outer)))
-        return running
+    async def _await_work(self) -> None:
+        """Waits for the runs. Then signals the bare holds, which the runs may have relied on, and waits for those."""
+        began = now()
+
+        def deadline() -> float:
+            return began + max([self.config.close_timeout, *self.workers.values()])
+
+        while (self.workers or any(work.block for work in self._in_use())) and now() < deadline():
+            await wait_any(min(deadline(), now() + _SHUTDOWN_POLL))
+        self.runs_over._set()
+        for work in self._in_use():
+            if not work.block:
+                work.tenure.dismiss(Lost("the client is closing", "RELEASED"))
+        due = min(deadline(), now() + (self._session.stop_margin if self._session else 0))
+        while self._in_use() and now() < due:
+            await wait_any(min(due, now() + _SHUTDOWN_POLL))
 
     async def _close(self) -> None:
-        began = now()
-        while (running := self._running()) or self.workers:
-            deadline = began + max([self.config.close_timeout, *self.workers.values()])
-            if now() >= deadline:
-                break
-            await wait_any(min(deadline, now() + _SHUTDOWN_POLL))
+        await self._await_work()
         self.closed._set()
         self._report_state()
         loss = Lost("the client was closed", "SESSION_EXPIRED")
-        if running:
-            names = ", ".join(sorted({work.name for work in running}))
-            log.warning("close() timed out, so the session is left to expire; still running: %s", names)
-        for work in running:
+        if in_use := self._in_use():
+            self.has_left_holds = True
+            names = ", ".join(sorted({work.name for work in in_use}))
+            log.warning("close() leaves the session to expire, because it is still in use: %s", names)
+        for work in in_use:
             work.tenure.lose(loss)
         if self._session:
             self._session.end(loss)
             timeout = min(CLEANUP_TIMEOUT, self.config.command_timeout)
-            if running:
-                await self._session.release_except({work.tenure for work in running}, timeout)
+            if in_use:
+                await self._session.release_except({work.tenure for work in in_use}, timeout)
             else:
                 await self._session.close(timeout)
         self.transport.close()
-        if running:
+        if any(work.block for work in in_use):
             self._abandoned._set()
         while self._tasks:
             for task in self._tasks:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Literal
 from ..errors import BatonError, Busy, Closed, Conflict, Lost, Unavailable
 from ..hooks import Completion
 from . import wire
+from .listeners import Listeners
 from .log import log
 from .releases import carried
 from .timing import ALLOWANCE, CLOCK_INTERVAL, Interrupted, Signal, backoff, now, wait_any
@@ -36,7 +37,13 @@ class Tenure:
         self._token = 0
         # The resource that errors name, such as `lock 'deploy'`.
         self.resource = ""
+        # Tells the work to stop, for any reason.
         self.lost = Signal()
+        self.signalled_at = math.inf
+        self.listeners: Listeners | None = None
+        # The number of the latest run of the application's work. Only a leader's callback has several.
+        self.run = 0
+        self.run_has_ended = False
         self.ended = False
         # Unlike `lost`, does not fire for a dismissal.
         self.forfeited = Signal()
@@ -90,12 +97,30 @@ class Tenure:
         """Tells the work to stop. The tenure is still held, so nested holds are unaffected."""
         if self._error is None:
             self._error = error
-            if self.session.inherited:
-                # The subscribers belong to the parent's event loop.
-                self.lost._callbacks.clear()
-                self.stopped._callbacks.clear()
-            self.lost._set()
+            self._signal()
             self.stopped._set()
+
+    def end_run(self) -> None:
+        """Invalidates the handle of the current run, and stops the work that the run has started. Is not a loss."""
+        self.run_has_ended = True
+        self._signal()
+
+    def _signal(self) -> None:
+        if self.session.inherited:
+            # The subscribers belong to the parent's event loop.
+            self.lost._callbacks.clear()
+            self.stopped._callbacks.clear()
+        if not self.lost.is_set():
+            self.signalled_at = now()
+            self.lost._set()
+
+    async def await_listeners(self, caller: object = None, timeout: float = math.inf) -> None:
+        """Waits up to one stop margin for the listeners, unless `caller` is their thread."""
+        listeners, session = self.listeners, self.session
+        if not listeners or session.inherited or session._transport.closed:
+            return
+        if caller is None or caller != listeners.thread:
+            await listeners.wait(now() + min(session.stop_margin, timeout))
 
     def loss(self) -> Lost | None:
         return self._final_loss() or (self.period.loss if self.period and not self.ended else None)
@@ -123,11 +148,14 @@ class Tenure:
         error = self._error or self.loss()
         return error and wire.about(self.resource, Lost(error.reason, error.code))
 
-    def check(self) -> None:
+    def check(self, run: int | None = None) -> None:
+        """Raises `Lost` unless a run, by default the latest, may go on."""
         if error := self.error():
             raise error
         if self.ended:
             raise wire.about(self.resource, Lost("the hold has been released", "RELEASED"))
+        if self.run_has_ended or run not in (None, self.run):
+            raise wire.about(self.resource, Lost("the block, callback or handler has ended", "RELEASED"))
 
     def end(self) -> None:
         """Records that the application's work is over, so that a later loss does not count."""
@@ -191,6 +219,8 @@ class Entry(Tenure):
         super().__init__(session)
         self.id = hold_id
         self.key = ""
+        # The value that other clients see.
+        self.value = ""
         self.granted = Signal()
         self.exceeds_limit = Signal()
         self.release_requested = Signal()
@@ -204,7 +234,6 @@ class Entry(Tenure):
         # Fires when the release ends. Its response may report an earlier loss.
         self.settled = Signal()
         self.lost_before: Lost | None = None
-        self._warning = ""
         # Fires when the release begins.
         self.released = Signal()
         # Whether a call of this client is ending the hold, or has ended it. The server reports that as a loss.
@@ -234,13 +263,18 @@ class Entry(Tenure):
 
     def signal_loss(self) -> None:
         if self.phase() == "suspended":
-            self.lost._set()
+            self._signal()
             self.forfeited._set()
         else:
             super().signal_loss()
 
-    def check(self) -> None:
-        super().check()
+    def begin_run(self) -> None:
+        """Starts another run under a confirmed hold. The handles of earlier runs stay invalid."""
+        self.run += 1
+        self.run_has_ended, self.lost = False, Signal()
+
+    def check(self, run: int | None = None) -> None:
+        super().check(run)
         if self.surrendered:
             raise Lost("the hold is being released", "RELEASED")
 
@@ -267,8 +301,10 @@ class Entry(Tenure):
         # A job claim has no key.
         return [self, *(tenure for tenure in outer if isinstance(tenure, Entry))]
 
-    def merge(self, status: Json, *, is_report: bool = False) -> None:
+    def merge(self, status: Json) -> None:
         """Applies a status. Responses and reports arrive in any order, so the state only moves forward."""
+        if warning := status.get("warning"):
+            self.session.warnings.log(warning)
         # A candidate with a priority gets a new token and key when it is elected.
         if not self.granted.is_set():
             self.token = int(status.get("fencing_token", self.token))
@@ -285,10 +321,6 @@ class Entry(Tenure):
             self.release_requested._set()
         self.draining = bool(status.get("draining"))
         self.updated._pulse()
-        if is_report and (warning := status.get("warning", "")) != self._warning:
-            self._warning = warning
-            if warning:
-                log.warning("%s", warning)
         if status.get("state") == "HELD":
             self.granted._set()
         elif status.get("exceeds_limit"):
@@ -301,6 +333,7 @@ class Entry(Tenure):
     async def join(self, body: Json, deadline: float, latest: float, *until: Signal) -> bool:
         """Sends Acquire, with the pending releases that are in its way. Returns False if the entry's ID is stale."""
         self.body = {**body, "session": self.session.id, "id": str(self.id)}
+        self.value = body.get("value", "")
         request = self._acquire_request(deadline, self.session.ended, *until)
         request.latest = latest
         if releases := carried(self.session.releases.by_name, self.names):
@@ -388,7 +421,9 @@ class Entry(Tenure):
                 self.lose(Lost("the hold has ended during the outage", "RELEASED"))
             elif not period.loss:
                 if self.period not in (None, period):
-                    self.lost, self.forfeited = Signal(), Signal()
+                    self.forfeited = Signal()
+                    if not self.run_has_ended:
+                        self.lost = Signal()
                 self.bind(period)
                 return
         self.check()

@@ -3,6 +3,7 @@
 import contextlib
 import logging
 import traceback
+from collections import deque
 from typing import Any
 
 
@@ -18,3 +19,15 @@ class _Contained(logging.LoggerAdapter[logging.Logger]):
 
 
 log = _Contained(logging.getLogger("baton"), {})
+
+
+class Warnings:
+    """Logs each of the server's warnings once."""
+
+    def __init__(self) -> None:
+        self._recent: deque[str] = deque(maxlen=256)
+
+    def log(self, text: str) -> None:
+        if text not in self._recent:
+            self._recent.append(text)
+            log.warning("%s", text)

@@ -14,7 +14,7 @@ from ..records import SessionState
 from . import wire
 from .config import Config
 from .hold import Entry, Period, Tenure
-from .log import log
+from .log import Warnings, log
 from .releases import Releases, ReleasesByName
 from .supervisor import supervise
 from .timing import CLOCK_INTERVAL, Interrupted, Signal, backoff, entropy, now, wait_any
@@ -43,6 +43,7 @@ class Session:
         config: Config,
         report_state: Callable[[], None],
         releases_by_name: ReleasesByName,
+        warnings: Warnings,
     ) -> None:
         self.id = str(opened.get("session", 0))
         self.ended = Signal()
@@ -55,6 +56,7 @@ class Session:
         self._renewed, self._waiter_added = Signal(), Signal()
         self._cursor = ""
         self.command_timeout = config.command_timeout
+        self.warnings = warnings
         self._transport = transport
         self._spawn = spawn
         self._report_state = report_state
@@ -403,7 +405,7 @@ class Session:
         """Applies the changes that the stream or a renewal reports."""
         for status in message.get("holds", ()):
             if entry := self._entries.get(int(status.get("id", 0))):
-                entry.merge(status, is_report=True)
+                entry.merge(status)
         if "claims" in message:
             revision = int(message["claims"].get("revision", 0))
             listed = {(job["queue"], job["id"], int(job["fencing_token"])) for job in message["claims"].get("jobs", ())}

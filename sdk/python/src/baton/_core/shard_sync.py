@@ -3,11 +3,12 @@
 import math
 from collections.abc import Callable
 
-from ..errors import BatonError, Lost, OutcomeUnknown, Unavailable
+from ..errors import BatonError, Lost
 from . import wire
 from .engine import Engine
 from .hold import Entry
 from .log import log
+from .retries import is_transient
 from .session import _MAX_RESTARTS, Session
 from .supervisor import supervise
 from .timing import CLOCK_INTERVAL, Interrupted, Signal, Slots, backoff, now, wait_any
@@ -16,11 +17,6 @@ from .wire import Json
 
 _RELEASE_BATCH = 1000
 _ERROR_MAX = 1000
-
-
-def is_transient(error: BatonError) -> bool:
-    """Returns whether a worker should retry after this error."""
-    return type(error) in (Lost, Unavailable, OutcomeUnknown, BatonError)
 
 
 class Ownership(Entry):

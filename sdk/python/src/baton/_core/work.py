@@ -3,7 +3,6 @@
 import asyncio
 import sys
 import threading
-from collections.abc import Callable
 from contextvars import Context, ContextVar
 
 from .hold import UNENCLOSED, Enclosure, Tenure
@@ -56,18 +55,14 @@ class Work:
     # Both are set when the work begins.
     name: str
     tenure: Tenure
-    # The thread pool that must run a call before the work can end. Its thread cannot wait for the work.
-    pool: object = None
     # Keeps an unpickled client open under a hold that the application no longer refers to.
     client: object = None
 
-    def __init__(self, owner: object, *, block: bool, alive: Callable[[], bool] = lambda: True) -> None:
+    def __init__(self, owner: object, *, block: bool) -> None:
         # The thread or task, or the worker of a handler.
         self.owner = owner
         # False for a bare hold, which encloses nothing.
         self.block = block
-        # Returns whether the owner of a bare hold still runs. A new thread can get the ID of one that has ended.
-        self.alive = alive
         self.thread = threading.current_thread() if _THREADS_INHERIT else None
         self.outer = open_blocks()
         # A timeout counts from here, because a thread's call can wait for a busy event loop.
@@ -80,6 +75,3 @@ class Work:
 
     def enclosure(self) -> Enclosure:
         return Enclosure(work.tenure for work in self.outer) if self.block and self.outer else UNENCLOSED
-
-    def delays_shutdown(self) -> bool:
-        return self.block or (not self.closing and self.alive())

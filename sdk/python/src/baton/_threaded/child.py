@@ -44,11 +44,13 @@ class _Claim:
             self.lost._set()
 
     def time_left(self) -> float:
-        return 0.0 if self._state["lost"] else max(float(self._state["deadline"]) - now(), 0.0)
+        return 0.0 if self.lost.is_set() else max(float(self._state["deadline"]) - now(), 0.0)
 
     def check(self) -> None:
         if lost := self._state["lost"]:
             raise Lost(*lost)
+        if self.ended:
+            raise Lost("the handler has ended", "RELEASED")
         if now() >= self._state["session_deadline"]:
             raise Lost("the session was not renewed before its deadline", "RENEWAL_FAILED")
 
@@ -117,6 +119,7 @@ class _Child:
         while job := self._jobs.get():
             raised = call_handler(handler, job)
             job._claim.ended = True
+            job._claim.lost._set()
             # The process may be killed before it exits.
             for stream in (sys.stdout, sys.stderr):
                 with contextlib.suppress(Exception):

@@ -48,20 +48,20 @@ class Client:
     def close(self) -> None:
         """Stops workers, candidates and waiters, waits for running work, and ends the session. Idempotent.
 
-        Work that outlasts `close_timeout` gets the loss signal, and its holds expire with the session. From inside a
-        block, callback or handler, only begins the shutdown, which finishes when that work ends.
+        An unreleased hold from `acquire` then gets the loss signal, and one stop margin for its release. Such a hold,
+        and work that outlasts `close_timeout`, expire with the session. From inside a block, callback, handler or a
+        hold's listener, only begins the shutdown, which finishes when that work ends.
         """
         owner, loop = threading.get_ident(), self._run.loop
-        pool = loop.callbacks if loop.callbacks.is_current() else None
+        engine, is_listener = self._inner._engine(), loop.callbacks.is_current()
 
         async def close() -> bool:
-            shut_down = self._inner._engine().shut_down
-            shut_down._subscribe(loop.stop)
-            await self._inner._engine().close(owner, pool)
-            return shut_down.is_set()
+            engine.shut_down._subscribe(loop.stop)
+            await engine.close(owner, is_listener=is_listener)
+            return engine.shut_down.is_set()
 
         if self._run.clean_up(close):
-            loop.join()
+            loop.join(has_holds=engine.has_left_holds)
 
     @property
     def state(self) -> SessionState:
@@ -151,7 +151,7 @@ class Client:
         max_hold: float | None = None,
         background_release: bool = False,
     ) -> Semaphore:
-        """Returns a semaphore. `limit` applies only if the semaphore has none yet; see `Semaphore.set_limit`."""
+        """Returns a semaphore. If it has another limit, that one applies and a warning is logged: see `set_limit`."""
         return Semaphore(
             self._run,
             self._inner.semaphore(

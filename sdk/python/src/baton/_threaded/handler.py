@@ -29,11 +29,11 @@ class Job(BaseJob):
         self._inner = inner
         self._effects = inner._effects
         self.lost: Signal = Signal(inner.lost)
-        """Fires when the handler should stop. A handler gives up by raising, because returning acknowledges."""
+        """Fires when the handler should stop, or has ended. It gives up by raising, because returning acknowledges."""
 
     def on_lost(self, callback: Callable[[], object]) -> None:
-        """Calls `callback` when `lost` fires. A client's callbacks share one thread."""
-        self._run.when(self._claim.lost, callback)
+        """Calls `callback` on another thread when `lost` fires. One job's callbacks run in order."""
+        self._run.when(self._inner._claim, self._inner.lost, callback)
 
     def _publish_progress(self, progress: Json) -> None:
         self._inner._publish_progress(progress)

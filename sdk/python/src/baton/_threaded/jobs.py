@@ -48,7 +48,8 @@ class Worker(ProcessLocal):
     ) -> None:
         loop = run.loop
         if on_error := options.get("on_error"):
-            options["on_error"] = lambda error: loop.callbacks.submit(lambda: on_error(error))
+            listeners = loop.new_listeners()
+            options["on_error"] = lambda error: listeners.add(lambda: on_error(error))
         self._run = run
         self._threads = threads = HandlerThreads(run, queue._engine, handler)
         pool = Processes(handler, queue._engine.push_middleware) if processes else None
@@ -87,7 +88,8 @@ class Worker(ProcessLocal):
             self._restore_signals()
 
     def wait(self) -> None:
-        """Waits until the worker has stopped. Raises the error that stopped it, such as `Denied`."""
+        """Waits until the worker has stopped. From now on, an error such as `Denied` stops it and is raised."""
+        self._inner._is_awaited = True
         while self._inner._stop_on_signals and not Signal(self._inner._finished).wait(stop_signals.WAKE_INTERVAL):
             pass
         self._run(self._inner.wait)

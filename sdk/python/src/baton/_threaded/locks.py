@@ -10,7 +10,8 @@ from .. import aio
 from .._core import wire
 from .._core.claimant import Ticket
 from .._core.effect import Effect
-from ..aio._election import next_term, recover, win
+from ..aio._campaign import Campaign
+from ..aio._election import check_listener
 from ..aio._locks import hold_of
 from ..errors import Busy, Invalid, Lost
 from ..records import Content, Data, Leader, LockStatus, Participant
@@ -19,7 +20,7 @@ from .runner import Runner, Signal
 
 
 class Hold:
-    """An acquired lock, leadership or set of permits."""
+    """An acquired lock, leadership or set of permits. The hold of a block or callback ends with it."""
 
     def __init__(self, run: Runner, inner: aio.Hold) -> None:
         self._run = run
@@ -29,7 +30,7 @@ class Hold:
         self.key: bytes = inner.key
         """The key that represents the hold. Its create revision is the token."""
         self.lost: Signal = Signal(inner.lost)
-        """Fires when the hold is lost or suspended, but not when it is released. `resume` replaces it."""
+        """Fires when work under the hold must stop, except at the release of an `acquire` by its own thread."""
         self.release_requested: Signal = Signal(inner.release_requested)
         """Fires when another client asks the holder to release. The request is advisory."""
 
@@ -59,12 +60,18 @@ class Hold:
         return self._inner.effect(name)
 
     def on_lost(self, callback: Callable[[], object]) -> None:
-        """Calls `callback` once `lost` has fired. A client's callbacks share one thread."""
-        self._run.when(self._inner.lost, callback)
+        """Calls `callback` on another thread once `lost` has fired, which includes the end of a block or callback.
+
+        One hold's callbacks run in order, and its release waits up to one stop margin for them.
+        """
+        self._run.when(self._inner._entry, self._inner.lost, callback)
 
     def release(self) -> None:
-        """Releases the hold, and then raises `Lost` if it had been lost. Releasing again has no effect."""
-        self._run.clean_up(self._inner.release)
+        """Releases the hold, and then raises `Lost` if it had been lost. Releasing again has no effect.
+
+        If another thread has acquired the hold, `lost` fires first, and that thread's block ends with `Lost`.
+        """
+        self._run.clean_up(functools.partial(self._inner._release, threading.get_ident()))
 
     def put(self, key: Data, value: Data) -> None:
         """Writes a key if the hold is still current, and raises `Lost` otherwise."""
@@ -94,7 +101,7 @@ class Hold:
         Stop the leader's work first. Success releases the hold. After `Conflict`, the caller still leads. After
         `OutcomeUnknown`, the hold is lost.
         """
-        self._run(lambda: self._inner.hand_over(to))
+        self._run(functools.partial(self._inner._hand_over, to, threading.get_ident()))
 
 
 class Lock:
@@ -138,7 +145,7 @@ class Lock:
         wait = self._claimant.timeout_for(blocking, timeout)
         if wait and wait > threading.TIMEOUT_MAX:
             raise OverflowError(f"invalid timeout {wait!r}: the maximum is threading.TIMEOUT_MAX")
-        ticket = Ticket(threading.get_ident(), block=False, alive=self._run.loop.watch_thread())
+        ticket = Ticket(threading.get_ident(), block=False)
         try:
             self._run(lambda: self._claimant.take(ticket, wait))
             return True
@@ -186,7 +193,7 @@ class Lock:
 
         async def give_back() -> Lost | None:
             picked.append(self._claimant.pick(owner, block=block))
-            return await self._claimant.give_back(picked[0], raised)
+            return await self._claimant.give_back(picked[0], raised, caller=None if block else owner)
 
         return self._run.clean_up(give_back)
 
@@ -260,38 +267,34 @@ class Election:
         Resigns and returns the result when `lead` returns without a loss. Returns None when the client is closed.
         With `session_grace`, if `lead` ends during a suspension or raises an outage error, confirms the hold and calls
         `lead` again with the same token. An exception after the loss signal is logged, and does not propagate.
+        Each call gets its own hold, whose `lost` fires when the call ends.
         """
         if inspect.iscoroutinefunction(lead):
             raise Invalid(f"lead {lead!r} is a coroutine function: use baton.aio")
-        lock = self.campaign(value, priority=priority, max_hold=max_hold)
+        lock, engine = self.campaign(value, priority=priority, max_hold=max_hold), self._inner._engine()
+        campaign, owner = Campaign(lock._claimant, engine.stopping), threading.get_ident()
         while True:
-            ticket = Ticket.for_candidate(threading.get_ident())
+            ticket = Ticket(owner, block=True)
+            result: T | None = None
+            error: Exception | None = None
             try:
-                hold = self._run(functools.partial(win, lock._claimant, ticket))
-                if hold is None:
-                    self._run(functools.partial(self._inner._engine().finish_close, ticket.owner))
+                if not (term := self._run(functools.partial(campaign.win, ticket))):
+                    self._run(functools.partial(engine.finish_close, owner))
                     return None
-                result = self._lead_through_outages(lead, hold)
-                if not lock._undo(ticket):
-                    return result
-            except Exception as error:
-                if not self._run(functools.partial(recover, lock._claimant, ticket, error)):
-                    raise
+                while term:
+                    try:
+                        result, error = lead(Hold(self._run, term)), None
+                    except Exception as raised:
+                        error = raised
+                    term = self._run(functools.partial(campaign.end_run, term, error))
+                if self._run(functools.partial(campaign.end_term, ticket, error)):
+                    continue
             except BaseException as raised:
                 lock._undo(ticket, raised)
                 raise
-
-    def _lead_through_outages[T](self, lead: Callable[[Hold], T], term: aio.Hold) -> T:
-        while True:
-            try:
-                result = lead(Hold(self._run, term))
-            except Exception as raised:
-                if not (resumed := self._run(functools.partial(next_term, term, raised))):
-                    raise
-            else:
-                if not (resumed := self._run(functools.partial(next_term, term))):
-                    return result
-            term = resumed
+            if error is not None:
+                raise error
+            return result
 
     def candidate(
         self,
@@ -300,17 +303,24 @@ class Election:
         priority: int | None = None,
         max_hold: float | None = None,
         on_change: Callable[[bool], object] | None = None,
+        on_term: Callable[[bool, Hold], object] | None = None,
     ) -> Candidate:
-        """Starts a background candidate. `on_change` gets each change of `is_leader`, on the callback thread.
+        """Starts a background candidate. `on_change` gets each change of `is_leader`, in order and on another thread.
 
-        `on_change(False)` is running work: the candidate releases the term only after it has returned, and
-        `Client.close` waits for it up to the close timeout. On the callback thread, `resign` and both `close` methods
-        return without waiting for the release.
+        Pass `on_term` instead to also get the term's hold. An exception of the call with True ends the term. The call
+        with False is running work: the candidate releases the term only after it has returned, and `Client.close` waits
+        for it up to the close timeout. In a listener, `resign` and both `close` methods do not wait for the release.
         """
-        inner = self._inner.candidate(value, priority=priority, max_hold=max_hold, on_change=on_change)
-        if on_change:
-            inner._pool, inner._dispatch = self._run.loop.callbacks, self._run.loop.call_back
+        check_listener("on_term", on_term)
+        listener = None if on_term is None else functools.partial(self._announce, on_term)
+        inner = self._inner.candidate(
+            value, priority=priority, max_hold=max_hold, on_change=on_change, on_term=listener
+        )
+        inner._new_listeners = self._run.loop.new_listeners
         return Candidate(self._run, inner)
+
+    def _announce(self, on_term: Callable[[bool, Hold], object], is_leader: bool, term: aio.Hold) -> None:
+        on_term(is_leader, Hold(self._run, term))
 
     def status(self) -> LockStatus:
         """Returns the leader as the holder, and the other candidates in order of succession."""
@@ -348,8 +358,16 @@ class Candidate:
         """Whether the candidate leads. Reads the clock and does no IO."""
         return self._inner.is_leader
 
+    def leader(self) -> Leader | None:
+        """Returns the leader, which is this candidate exactly if `is_leader`. Otherwise asks the cluster."""
+        return self._run(self._inner.leader)
+
     def wait_for_leadership(self, timeout: float | None = None) -> Hold:
-        """Returns the current or next term. Raises `Busy` after the timeout, or the error that ended the campaign."""
+        """Returns the current or next term.
+
+        Raises `Busy` after the timeout, or the error with which the cluster is refusing the campaign, such as `Denied`.
+        The campaign continues after both.
+        """
         return Hold(self._run, self._run(lambda: self._inner.wait_for_leadership(timeout)))
 
     def resign(self) -> None:
@@ -361,8 +379,8 @@ class Candidate:
         self._run.clean_up(functools.partial(self._inner._close, wait=self._can_wait()))
 
     def _can_wait(self) -> bool:
-        """Returns False on the listener's thread, which the release waits for."""
-        return not (self._inner._pool and self._run.loop.callbacks.is_current())
+        """Returns False in a listener, which the release may be waiting for."""
+        return not self._run.loop.callbacks.is_current()
 
     def __enter__(self) -> Candidate:
         return self

@@ -22,6 +22,8 @@ from typing import Any
 from .._core import timing, wire
 from .._core.config import Config
 from .._core.engine import EngineRef, Engines
+from .._core.hold import Tenure
+from .._core.listeners import Listeners
 from .._core.log import log
 from .._core.pickling import Shared
 from .._core.work import drop_inherited_blocks, start_thread
@@ -182,15 +184,12 @@ class _Call[T]:
         raise error or Closed("the client is closed")
 
 
-class _Marker:
-    """A thread-local value, which is freed when its thread ends."""
-
-
 class _Loop:
     """The event loop thread of one client in one process."""
 
     def __init__(self) -> None:
-        self.callbacks = Threads("baton-callbacks", 1)
+        # Runs the listeners of holds and candidates. It grows, so that one hold's listener never delays another's.
+        self.callbacks = Threads("baton-callbacks", sys.maxsize)
         # Separate threads, so that a slow listener delays no loss callback and distorts no hook's timing.
         self.listeners = Threads("baton-listeners", 1)
         self.hooks = Threads("baton-hooks", 1)
@@ -209,17 +208,6 @@ class _Loop:
         # How often `_drain` has begun, and that count at the latest wake-up. If they are equal, a drain is pending.
         self._drains, self._woken_at = 0, -1
         self._stop = timing.Signal()
-        self._local = threading.local()
-
-    def watch_thread(self) -> Callable[[], bool]:
-        """Returns a function that tells whether the calling thread still runs, even if `threading` did not start it."""
-        if threading.get_ident() == threading.main_thread().ident:
-            # Its thread-local values outlive it.
-            return threading.main_thread().is_alive
-        if not hasattr(self._local, "marker"):
-            self._local.marker = _Marker()
-        marker = weakref.ref(self._local.marker)
-        return lambda: marker() is not None
 
     def post(self, callback: Callable[[], object]) -> bool:
         """Schedules a callback, or returns False if the loop has stopped."""
@@ -265,10 +253,8 @@ class _Loop:
         else:
             call()
 
-    def call_back(self, call: Callable[[], None], done: timing.Signal) -> None:
-        """Queues a call for the callback thread, and fires `done` when it has ended."""
-        self.callbacks.submit(call)
-        self.callbacks.submit(lambda: self.post(done._set))
+    def new_listeners(self) -> Listeners:
+        return Listeners(self.callbacks.submit, self.post)
 
     def stop(self) -> None:
         """Lets the threads exit after the calls in progress."""
@@ -276,15 +262,17 @@ class _Loop:
             self.post(self._stop._set)
             self.stopped = True
 
-    def join(self) -> None:
+    def join(self, *, has_holds: bool = False) -> None:
+        """Waits for the threads. The listener of a hold that is left to expire may be waiting for its work."""
         if self._thread:
             self._thread.join()
         self.standby.join()
         # A listener and a callback that both call close() must not wait for each other.
-        if threading.current_thread() in (*self.listeners._threads, *self.hooks._threads):
+        if any(pool.is_current() for pool in self._own_pools):
             return
         for pool in list(self.pools):
-            pool.join()
+            if not (has_holds and pool is self.callbacks):
+                pool.join()
 
     def _serve(self, loop: asyncio.AbstractEventLoop) -> None:
         with self._mutex:
@@ -403,10 +391,15 @@ class Runner(Shared):
             self(undo)
             raise
 
-    def when(self, signal: timing.Signal, callback: Callable[[], object]) -> None:
-        """Runs `callback` on the callback thread once the signal fires, or at once if the client is closed."""
+    def when(self, tenure: Tenure, signal: timing.Signal, callback: Callable[[], object]) -> None:
+        """Calls one of a tenure's listeners once its signal fires, or at once if the client is closed."""
         loop = self.loop
-        if not loop.post(lambda: signal._subscribe(lambda: loop.callbacks.submit(callback))) and signal.is_set():
+
+        def queue_call() -> None:
+            tenure.listeners = tenure.listeners or loop.new_listeners()
+            tenure.listeners.add(callback)
+
+        if not loop.post(lambda: signal._subscribe(queue_call)) and signal.is_set():
             callback()
 
 

@@ -33,7 +33,7 @@ class Shard:
         self.token: int = inner.token
         """Fencing token, greater than that of every earlier owner."""
         self.lost: Signal = Signal(inner.lost)
-        """Fires when the ownership is lost."""
+        """Fires when the ownership is lost, or the handler has ended."""
         self.stopping: Signal = Signal(inner.stopping)
         """Fires when the handler should return, because of a handoff or a loss."""
 
@@ -123,7 +123,7 @@ class ShardWorker(ProcessLocal):
             self._run.loop.pools.discard(self._threads)
 
     def wait(self) -> None:
-        """Waits until the worker has stopped. Raises the error that stopped it, such as `Lost` if it was replaced."""
+        """Waits until the worker has stopped. From now on, an error such as `Denied` stops it and is raised."""
         self._run(self._inner.wait)
 
     async def _dispatch(self, shard: aio.Shard) -> None:

@@ -1,8 +1,9 @@
 """The asyncio API. Errors and records are those of `baton`."""
 
 from .._core.timing import Signal
+from ._candidate import Candidate
 from ._client import Client
-from ._election import Candidate, Election
+from ._election import Election
 from ._job import Job
 from ._keys import Keys
 from ._locks import Hold, Lock, ReadWriteLock, Semaphore

@@ -75,7 +75,9 @@ class Attempt:
         try:
             verdict = await self._handle() if await self._admit() else Verdict("return", self._claim.error())
             self.admitted._set()
+            self._claim.end_run()
             self._claim.end()
+            await self._claim.await_listeners()
             result = await self._settle(verdict)
         finally:
             self.admitted._set()

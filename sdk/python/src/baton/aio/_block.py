@@ -4,7 +4,7 @@ import asyncio
 import sys
 from collections.abc import Sequence
 
-from .._core.claimant import Claimant, Ticket
+from .._core.hold import Entry
 from ..errors import Lost
 
 _MESSAGE = "the block's hold is lost or suspended"
@@ -13,13 +13,10 @@ _MESSAGE = "the block's hold is lost or suspended"
 class Block:
     """Cancels a task when its hold is lost or suspended, and turns that cancellation into `Lost`."""
 
-    def __init__(self, claimant: Claimant, ticket: Ticket) -> None:
-        task, entry = asyncio.current_task(), ticket.entry
+    def __init__(self, entry: Entry) -> None:
+        task = asyncio.current_task()
         assert task is not None
-        assert entry is not None
         self.task = task
-        self._claimant = claimant
-        self._ticket = ticket
         self._entry = entry
         self._armed = False
         # The block's requests for cancellation that it has not withdrawn, and the cause of the latest.
@@ -47,8 +44,10 @@ class Block:
         self._loss = None
 
     def _on_loss(self) -> None:
-        # Deferred, so that the task is suspended and receives the cancellation inside the block.
-        self.task.get_loop().call_soon(self._cancel)
+        # The task's own release also fires the signal.
+        if self._entry.error():
+            # Deferred, so that the task is suspended and receives the cancellation inside the block.
+            self.task.get_loop().call_soon(self._cancel)
 
     def _cancel(self) -> None:
         if self._armed and self.task.cancel(_MESSAGE):
@@ -59,16 +58,13 @@ class Block:
         """Returns whether something else has cancelled the task of a disarmed block."""
         return self.task.cancelling() > self._requests_at_entry
 
-    async def leave(self, raised: BaseException | None) -> None:
+    def leave(self, raised: BaseException | None) -> Lost | None:
+        """Returns the loss that `raised` stands for, if that is the block's own cancellation. Idempotent."""
         self.disarm()
-        self._entry.blocks.remove(self)
+        if self in self._entry.blocks:
+            self._entry.blocks.remove(self)
         is_ours = isinstance(raised, asyncio.CancelledError) and not self.has_other_cancellation()
-        error = await self._claimant.give_back(self._ticket, raised)
-        if is_ours and (loss := self._loss):
-            # Another task may have resumed the hold meanwhile.
-            raise error or loss from None
-        if error and raised is None:
-            raise error from None
+        return self._loss if is_ours else None
 
 
 def withdraw_cancellation(blocks: Sequence[Block]) -> None:

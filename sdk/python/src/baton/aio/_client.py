@@ -48,8 +48,9 @@ class Client:
     async def close(self) -> None:
         """Stops workers, candidates and waiters, waits for running work, and ends the session. Idempotent.
 
-        Work that outlasts `close_timeout` gets the loss signal, and its holds expire with the session. From inside a
-        block, callback or handler, only begins the shutdown, which finishes when that work ends.
+        An unreleased hold from `acquire` then gets the loss signal, and one stop margin for its release. Such a hold,
+        and work that outlasts `close_timeout`, expire with the session. From inside a block, callback or handler, only
+        begins the shutdown, which finishes when that work ends.
         """
         await self._engine().close(asyncio.current_task())
 
@@ -133,7 +134,7 @@ class Client:
         max_hold: float | None = None,
         background_release: bool = False,
     ) -> Semaphore:
-        """Returns a semaphore. `limit` applies only if the semaphore has none yet; see `Semaphore.set_limit`."""
+        """Returns a semaphore. If it has another limit, that one applies and a warning is logged: see `set_limit`."""
         body = {"semaphore": name, "limit": wire.count("limit", limit), "permits": wire.count("permits", permits)}
         return Semaphore(
             Claimant(

@@ -20,7 +20,7 @@ from ._block import Block, withdraw_cancellation
 
 
 class Hold(ProcessLocal):
-    """An acquired lock, leadership or set of permits."""
+    """An acquired lock, leadership or set of permits. The hold of a block or callback ends with it."""
 
     _refusal = ("a hold", "pass its token, or pass the client and acquire in the other process")
 
@@ -28,12 +28,13 @@ class Hold(ProcessLocal):
         self._claimant = claimant
         self._ticket = ticket
         self._entry = entry
+        self._run = entry.run
         self.token: int = entry.token
         """Fencing token, greater than that of every earlier exclusive holder."""
         self.key: bytes = base64.b64decode(entry.key)
         """The key that represents the hold. Its create revision is the token."""
         self.lost: Signal = entry.lost
-        """Fires when the hold is lost or suspended, but not when it is released. `resume` replaces it."""
+        """Fires when work under the hold must stop, except at the release of an `acquire` by its own task."""
         self.release_requested: Signal = entry.release_requested
         """Fires when another client asks the holder to release. The request is advisory."""
 
@@ -43,11 +44,15 @@ class Hold(ProcessLocal):
     @property
     def time_left(self) -> float:
         """Seconds until `lost` fires unless a renewal succeeds, capped by any `max_hold`. 0 once lost or ended."""
-        return self._entry.time_left()
+        return self._entry.time_left() if self._is_latest() else 0.0
 
     def check(self) -> None:
         """Raises `Lost` unless the hold is still safe. Reads the clock and does no IO."""
-        self._entry.check()
+        self._entry.check(self._run)
+
+    def _is_latest(self) -> bool:
+        """Returns False once a leader's callback has run again in the same term."""
+        return self._run == self._entry.run
 
     async def resume(self) -> None:
         """Waits for the verdict on a hold that `session_grace` has suspended. Returns at once for a valid hold.
@@ -58,18 +63,19 @@ class Hold(ProcessLocal):
         In a block, call it in the `except` clause for `CancelledError`. It withdraws the block's own cancellation, and
         raises `CancelledError` again if anything else has cancelled the task.
         """
-        await self._resume_in(asyncio.current_task())
-
-    async def _resume_in(self, task: object, delay: float = 0) -> None:
+        task = asyncio.current_task()
         blocks = [block for block in self._entry.blocks if block.task is task]
         withdraw_cancellation(blocks)
-        await self._resume(delay)
+        await self._resume()
         for block in blocks:
             block.forget_loss()
 
-    async def _resume(self, delay: float = 0) -> None:
-        await self._claimant.resume(self._entry, delay)
-        self.lost = self._entry.lost
+    async def _resume(self) -> None:
+        entry = self._entry
+        if entry.phase() == "suspended" and self._is_latest() and not entry.run_has_ended:
+            await self._claimant.confirm(entry)
+        self.check()
+        self.lost = entry.lost
         for block in self._entry.blocks:
             block.arm()
 
@@ -78,8 +84,14 @@ class Hold(ProcessLocal):
         return Effect(name, self.token, key=self.key.decode(errors="replace"))
 
     async def release(self) -> None:
-        """Releases the hold, and then raises `Lost` if it had been lost. Releasing again has no effect."""
-        if error := await self._claimant.release_early(self._ticket):
+        """Releases the hold, and then raises `Lost` if it had been lost. Releasing again has no effect.
+
+        If another task has acquired the hold, `lost` fires first, and that task's block ends with `Lost`.
+        """
+        await self._release(asyncio.current_task())
+
+    async def _release(self, caller: object) -> None:
+        if self._is_latest() and (error := await self._claimant.release_early(self._ticket, caller)):
             raise error
 
     async def put(self, key: Data, value: Data) -> None:
@@ -127,6 +139,7 @@ class Hold(ProcessLocal):
         self.check()
         body = {self._claimant.kind: self._claimant.name, "fencing_token": str(self.token), "value": value}
         await self._claimant.engine().write("/v1/proclaim", body)
+        self._entry.value = value
 
     async def hand_over(self, to: Participant | str) -> None:
         """Transfers the leadership to a waiter that has a priority, given by `Election.status` or by its value.
@@ -134,17 +147,21 @@ class Hold(ProcessLocal):
         Stop the leader's work first. Success releases the hold. After `Conflict`, the caller still leads. After
         `OutcomeUnknown`, the hold is lost.
         """
+        await self._hand_over(to, asyncio.current_task())
+
+    async def _hand_over(self, to: Participant | str, caller: object) -> None:
         if self._claimant.kind != "election":
             raise Invalid(f"cannot hand over {self._claimant}: only an election supports a handover")
         successor = {"session": str(to.session)} if isinstance(to, Participant) else {"value": to}
-        await self._surrender("/v1/hand-over", {"election": self._claimant.name, **successor})
+        await self._surrender("/v1/hand-over", {"election": self._claimant.name, **successor}, caller)
 
-    async def _surrender(self, path: str, body: Json) -> None:
+    async def _surrender(self, path: str, body: Json, caller: object) -> None:
         """Sends a write that ends the hold on the server, and then releases the hold's ID."""
+        self.check()
         request = Request(path, {**body, "fencing_token": str(self.token)}, request_id(), write=True)
         with self._entry.surrender(request):
             await self._claimant.engine().send(request)
-        await self.release()
+        await self._release(caller)
 
     def _outside_wait_queue(self, key: Data) -> Data:
         """Rejects a key under the lock's name, which would count as a holder that never releases."""
@@ -180,18 +197,22 @@ class Lock(Shared):
     async def __aenter__(self) -> Hold:
         ticket = Ticket(asyncio.current_task(), block=True)
         hold = Hold(self._claimant, ticket, await self._claimant.take(ticket, self._claimant.timeout))
-        self._blocks[ticket] = Block(self._claimant, ticket)
+        self._blocks[ticket] = Block(hold._entry)
         return hold
 
     async def __aexit__(
         self, kind: type[BaseException] | None, raised: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        await self._blocks.pop(self._claimant.pick(asyncio.current_task(), block=True)).leave(raised)
+        ticket = self._claimant.pick(asyncio.current_task(), block=True)
+        loss = self._blocks.pop(ticket).leave(raised)
+        error = await self._claimant.give_back(ticket, raised)
+        # After a suspension, another task may have resumed the hold, so that only the block knows of the loss.
+        if (loss or raised is None) and (error := error or loss):
+            raise error from None
 
     async def acquire(self, blocking: bool = True, timeout: float | None = None) -> bool:
         """Acquires the lock, or returns False if it stays busy. A loss does not cancel the task: see `held`."""
-        task = asyncio.current_task()
-        ticket = Ticket(task, block=False, alive=lambda: task is not None and not task.done())
+        ticket = Ticket(asyncio.current_task(), block=False)
         try:
             await self._claimant.take(ticket, self._claimant.timeout_for(blocking, timeout))
         except Busy:
@@ -200,7 +221,8 @@ class Lock(Shared):
 
     async def release(self) -> None:
         """Undoes an `acquire`, and then raises `Lost` if the hold had been lost."""
-        if error := await self._claimant.give_back(self._claimant.pick(asyncio.current_task(), block=False)):
+        task = asyncio.current_task()
+        if error := await self._claimant.give_back(self._claimant.pick(task, block=False), caller=task):
             raise error
 
     def locked(self) -> bool:
@@ -238,6 +260,8 @@ class Semaphore(Lock):
         """Changes the total number of permits. Permits that are already held stay valid."""
         body = {"semaphore": self._claimant.name, "limit": wire.count("limit", limit)}
         await self._claimant.engine().write("/v1/semaphore/limit", body)
+        # Otherwise the next acquisition would warn of a different limit.
+        self._claimant.body["limit"] = limit
 
     async def delete(self) -> bool:
         """Deletes the stored limit, and returns whether there was one. Raises `Conflict` while it is in use."""

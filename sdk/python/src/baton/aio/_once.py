@@ -94,5 +94,6 @@ class Once:
             # The task has succeeded, so it must not run again.
             await self._complete(hold, None)
             raise Invalid(f"task {self._name!r} has completed with an empty result: {error}") from None
-        await hold._surrender("/v1/once/complete", {"once": self._name, "data": wire.encode("result", result)})
+        body = {"once": self._name, "data": wire.encode("result", result)}
+        await hold._surrender("/v1/once/complete", body, hold._ticket.owner)
         return result

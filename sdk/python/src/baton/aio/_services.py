@@ -9,6 +9,7 @@ from .._core.engine import EngineRef
 from .._core.hold import Entry
 from .._core.log import log
 from .._core.pickling import ProcessLocal
+from .._core.retries import Retries, is_transient
 from .._core.supervisor import supervise
 from .._core.timing import ALLOWANCE, Signal, Slots, backoff, now, wait_any
 from .._core.wire import Json
@@ -27,6 +28,7 @@ class Membership(ProcessLocal):
         self._body = body
         self._entry: Entry | None = None
         self._mutex = Slots(1)
+        self._retries = Retries(f"the registration {body}")
         self._closed = Signal()
         self._swapped = Signal()
         # Whether a failed update may have replaced the current entry.
@@ -40,7 +42,10 @@ class Membership(ProcessLocal):
     async def __aenter__(self) -> Self:
         if self._entry is None:
             await self._publish(None)
-            self._engine().spawn(supervise(f"the registration {self._body}", self._maintain))
+            engine = self._engine()
+            engine.health_checks.add(self._retries.error)
+            task = engine.spawn(supervise(f"the registration {self._body}", self._maintain))
+            task.add_done_callback(lambda _: engine.health_checks.discard(self._retries.error))
         return self
 
     async def __aexit__(self, *raised: object) -> None:
@@ -89,6 +94,7 @@ class Membership(ProcessLocal):
         while (entry := self._entry) and not self._closed.is_set() and not self.replaced.is_set():
             if not entry.lost.is_set():
                 failures = 0
+                self._retries.recover()
                 await wait_any(math.inf, entry.lost, self._swapped, self._closed)
                 continue
             try:
@@ -97,7 +103,10 @@ class Membership(ProcessLocal):
                 return
             except BatonError as error:
                 log.warning("%s is not registered: %s", self._body, error)
-                await wait_any(now() + backoff(failures), self._closed, self.replaced)
+                if not is_transient(error):
+                    self._retries.fail(error)
+                delay = backoff(failures) if is_transient(error) else self._retries.delay()
+                await wait_any(now() + delay, self._closed, self.replaced)
                 failures += 1
         await self.close()
 

@@ -14,7 +14,8 @@ from .._core.engine import EngineRef
 from .._core.hold import Entry
 from .._core.log import log
 from .._core.pickling import ProcessLocal
-from .._core.shard_sync import Ownership, ShardSync, is_transient
+from .._core.retries import Retries, is_transient
+from .._core.shard_sync import Ownership, ShardSync
 from .._core.timing import ALLOWANCE, Signal, backoff, now, uncancellable, wait_any
 from .._core.work import current_enclosure
 from ..errors import BatonError, Closed, Conflict, Handoff, Lost
@@ -39,7 +40,7 @@ class Shard(ProcessLocal):
         self.token: int = ownership.token
         """Fencing token, greater than that of every earlier owner."""
         self.lost: Signal = ownership.lost
-        """Fires when the ownership is lost."""
+        """Fires when the ownership is lost, or the handler has ended."""
         self.stopping: Signal = ownership.stopping
         """Fires when the handler should return, because of a handoff or a loss."""
 
@@ -113,6 +114,9 @@ class ShardWorker(ProcessLocal):
         self._handlers: dict[str, asyncio.Task[Exception | None]] = {}
         self._started = False
         self._error: Exception | None = None
+        self._retries = Retries(f"worker {self.id!r} of shard group {group!r}")
+        # Whether a caller waits for the worker's end, and can therefore be told of a permanent error.
+        self._is_awaited = False
         self._stopping = Signal()
         self._finished = Signal()
 
@@ -145,7 +149,8 @@ class ShardWorker(ProcessLocal):
             await self._finished.wait()
 
     async def wait(self) -> None:
-        """Waits until the worker has stopped. Raises the error that stopped it, such as `Lost` if it was replaced."""
+        """Waits until the worker has stopped. From now on, an error such as `Denied` stops it and is raised."""
+        self._is_awaited = True
         await self._finished.wait()
         if self._error:
             raise self._error
@@ -155,9 +160,17 @@ class ShardWorker(ProcessLocal):
         self._error = self._error or error
         self._stopping._set()
 
+    def _retry_or_fail(self, error: Exception) -> None:
+        if self._is_awaited or (isinstance(error, Lost) and error.code == "REPLACED"):
+            self._fail(error)
+        else:
+            log.warning("worker %r of shard group %r has failed; retrying: %s", self.id, self._group, error)
+            self._retries.fail(error)
+
     async def _run(self) -> None:
         engine = self._engine()
         engine.stopping._subscribe(self._stopping._set)
+        engine.health_checks.add(self._retries.error)
         self._enclosure.watch(self._fail)
         terms: set[asyncio.Task[None]] = set()
         try:
@@ -175,6 +188,7 @@ class ShardWorker(ProcessLocal):
                 # A copy, because the set can become empty before the wait starts.
                 await uncancellable(asyncio.wait(tuple(terms)))
             engine.stopping._unsubscribe(self._stopping._set)
+            engine.health_checks.discard(self._retries.error)
             self._enclosure.unwatch()
             del engine.workers[self]
             self._finished._set()
@@ -183,15 +197,18 @@ class ShardWorker(ProcessLocal):
         """Joins the group through any outage. Returns None once the worker is stopping."""
         failures = 0
         while not self._stopping.is_set():
+            if self._retries.error() and await self._stopping.wait(self._retries.delay()):
+                break
             try:
                 await self._prepare()
                 body = {"shard_group": self._group, "worker": self._registration}
-                return await self._engine().acquire(body, None, self._stopping)
+                return await self._engine().acquire(body, None, self._stopping, on_queued=self._retries.recover)
             except Closed:
                 break
             except BatonError as error:
                 if not is_transient(error) or (isinstance(error, Lost) and error.code == "REPLACED"):
-                    raise
+                    self._retry_or_fail(error)
+                    continue
                 log.warning("cannot join shard group %r; retrying: %s", self._group, error)
                 await wait_any(now() + backoff(failures), self._stopping)
                 failures += 1
@@ -212,7 +229,7 @@ class ShardWorker(ProcessLocal):
             try:
                 await sync.run()
             except Exception as error:
-                self._fail(error)
+                self._retry_or_fail(error)
 
         sync = ShardSync(engine, session, self._group, self.id, start)
         following = engine.spawn(follow())
@@ -245,6 +262,7 @@ class ShardWorker(ProcessLocal):
                 error = await self._handle(sync, ownership)
             else:
                 await ownership.stopping.wait()
+        ownership.end_run()
         await sync.release(ownership, error or ownership.own_fault())
 
     async def _handle(self, sync: ShardSync, ownership: Ownership) -> str:

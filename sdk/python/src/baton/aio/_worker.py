@@ -10,6 +10,7 @@ from .._core.config import default_label
 from .._core.engine import EngineRef
 from .._core.log import log
 from .._core.pickling import ProcessLocal
+from .._core.retries import Retries
 from .._core.session import CLEANUP_TIMEOUT, Session
 from .._core.timing import Interrupted, Signal, backoff, now, uncancellable, wait_any
 from .._core.transport import LONG_POLL, Request, request_id
@@ -129,6 +130,9 @@ class Worker(ProcessLocal):
         self._signalled = False
         self._unsubscribe: Callable[[], None] | None = None
         self._error: BaseException | None = None
+        self._retries = Retries(f"the worker of {self._name}")
+        # Whether a caller waits for the worker's end, and can therefore be told of a permanent error.
+        self._is_awaited = False
         self._slot_freed = Signal()
         # The stages of a stop, in order.
         self._stopping = Signal()
@@ -169,7 +173,8 @@ class Worker(ProcessLocal):
             await self._finished.wait()
 
     async def wait(self) -> None:
-        """Waits until the worker has stopped. Raises the error that stopped it, such as `Denied`."""
+        """Waits until the worker has stopped. From now on, an error such as `Denied` stops it and is raised."""
+        self._is_awaited = True
         await self._finished.wait()
         if self._error:
             raise self._error
@@ -234,7 +239,7 @@ class Worker(ProcessLocal):
 
     def _check_health(self) -> BatonError | None:
         if sum(attempt.is_hung() for attempt in self._attempts.copy()) < self._concurrency:
-            return None
+            return self._retries.error()
         return Busy(
             f"all slots of the worker of {self._name} are hung: "
             "their handlers ignore a time limit or a cancellation; restart the process"
@@ -276,6 +281,7 @@ class Worker(ProcessLocal):
                     continue
                 session = await engine.session(now() + engine.config.command_timeout, self._stopping)
                 attempts = await self._poll(session)
+                self._retries.recover()
                 if self._weights or self._stopping.is_set() or any(attempt.isolated for attempt in attempts):
                     self._outbox.close()
                 else:
@@ -293,19 +299,29 @@ class Worker(ProcessLocal):
                     await wait_any(now() + backoff(min(misses - 2, 1)), self._stopping)
             except Interrupted:
                 pass
-            except Denied, Invalid, Unsupported, Closed:
+            except Closed:
                 raise
-            except BatonError as error:
+            except Exception as error:
+                is_permanent = isinstance(error, (Denied, Invalid, Unsupported)) or not isinstance(error, BatonError)
+                if is_permanent and self._is_awaited:
+                    raise
                 self._report(error)
-                await wait_any(now() + backoff(failures), self._stopping)
+                if is_permanent:
+                    self._retries.fail(error)
+                await self._stopping.wait(self._retries.delay() if is_permanent else backoff(failures))
                 failures += 1
+
+    def _poll_wait(self) -> float:
+        """A retry does not wait for a job, so that `health()` recovers with the cluster's response."""
+        return 0 if self._retries.error() else LONG_POLL
 
     async def _select(self) -> bool:
         """Waits until one of the queues has a job, and aims the next poll at it. Returns False if none has in time."""
-        engine = self._engine()
-        body = {"queues": self._weights, "wait_ms": LONG_POLL * 1000}
-        request = Request("/v1/queue/select", body, deadline=math.inf, until=(self._stopping,), wait=LONG_POLL)
+        engine, wait = self._engine(), self._poll_wait()
+        body = {"queues": self._weights, "wait_ms": wait * 1000}
+        request = Request("/v1/queue/select", body, deadline=math.inf, until=(self._stopping,), wait=wait)
         response = await engine.send(request)
+        self._retries.recover()
         if queue := response.get("queue"):
             self._terms = self._read_terms(queue, response)
         return bool(queue)
@@ -319,7 +335,7 @@ class Worker(ProcessLocal):
             "session": session.id,
             "client_renews": True,
             "most": most,
-            "wait_ms": LONG_POLL * 1000 if most and not self._weights and not self._outbox.is_open else 0,
+            "wait_ms": self._poll_wait() * 1000 if most and not self._weights and not self._outbox.is_open else 0,
             "attempts": terms.attempts if terms else self._max_attempts or _DEFAULT_ATTEMPTS,
             "value": self._label,
             "enforce_time_limit": True,
