@@ -90,7 +90,6 @@ def test_a_handover_is_not_a_loss_even_if_the_stream_reports_it_first(proxy, oth
     with baton.Client(proxy.endpoint) as client, client.election(name).campaign() as term:
         candidate = other.election(name).candidate(priority=1)
         term.hand_over(successor(client.election(name)))
-    assert not term.lost.is_set()
     assert candidate.wait_for_leadership(PATIENCE).token > term.token
 
 
@@ -146,3 +145,58 @@ def test_a_term_is_released_after_its_listener_returns(client, other, name, acti
     assert leaders.get(timeout=PATIENCE).token == token
     rival.wait_for_leadership(PATIENCE)
     candidate.close()
+
+
+def test_a_signal_does_not_wait_for_the_start_of_its_term_but_the_stop_does(client, name):
+    calls = queue.Queue()
+
+    def on_term(is_leader, term):
+        calls.put((is_leader, term.lost.wait(PATIENCE)))
+
+    candidate = client.election(name).candidate(on_term=on_term)
+    candidate.wait_for_leadership(PATIENCE)
+    candidate.close()
+    assert [calls.get_nowait() for _ in range(2)] == [(True, True), (False, True)]
+
+
+def test_a_candidate_has_one_listener(client, name):
+    with pytest.raises(baton.Invalid, match="either on_change or on_term"):
+        client.election(name).candidate(on_change=print, on_term=print)
+
+
+def test_candidates_name_the_leader_with_its_latest_value(client, other, name):
+    first = client.election(name).candidate("a")
+    first.wait_for_leadership(PATIENCE).proclaim("a2")
+    assert first.leader() == other.election(name).candidate("b").leader() == other.election(name).leader()
+    assert first.leader().value == "a2"
+
+
+def test_a_candidate_does_not_name_itself_while_its_term_is_being_stopped(client, other, name):
+    leaders = queue.Queue()
+
+    def on_change(is_leader):
+        if not is_leader:
+            leaders.put((other.election(name).leader().value, candidate.leader()))
+
+    candidate = client.election(name).candidate("a", on_change=on_change)
+    candidate.wait_for_leadership(PATIENCE).proclaim("a2")
+    candidate.close()
+    assert leaders.get_nowait() == ("a2", None)
+
+
+def test_a_candidate_does_not_name_itself_before_it_knows_of_its_term(proxy, name):
+    elected, asked = threading.Event(), threading.Event()
+
+    def respond_late(request):
+        response = proxy.forward(request)
+        elected.set()
+        asked.wait(PATIENCE)
+        return response
+
+    proxy.rules["/v1/session/acquire"] = respond_late
+    with baton.Client(proxy.endpoint) as client:
+        candidate = client.election(name).candidate("a")
+        assert elected.wait(PATIENCE)
+        leader, is_leader = candidate.leader(), candidate.is_leader
+        asked.set()
+        assert (leader, is_leader) == (None, False)

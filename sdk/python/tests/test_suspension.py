@@ -164,9 +164,10 @@ def test_leader_is_called_again_with_the_same_token(link: Link, client: baton.Cl
         if len(terms) == 1:
             link.interrupt(client)
         term.check()
+        assert [each.lost.is_set() for each in terms] == [True, False]
 
     client.election(name).run(lead)
-    assert [(term.token, term.lost.is_set()) for term in terms] == [(terms[0].token, True), (terms[0].token, False)]
+    assert [term.token for term in terms] == [terms[0].token] * 2
 
 
 def test_candidate_leads_again_with_the_same_token(link: Link, client: baton.Client, name: str) -> None:
