@@ -17,6 +17,8 @@ const LENIENT: &str = "?fieldValidation=Ignore";
 const REQUIRE_LEADER: &str = "Grpc-Metadata-Hasleader: true\r\n";
 
 const HEDGE_DELAY_MIN: Duration = Duration::from_millis(200);
+/// A shorter TTL leaves as much time as this one for the first hedge of a renewal.
+const RESERVE_TTL_MIN: Duration = Duration::from_secs(10);
 const BACKOFF_MIN: Duration = Duration::from_millis(25);
 
 #[derive(Clone)]
@@ -44,8 +46,10 @@ impl Call {
         };
         let left = deadline.saturating_duration_since(Instant::now());
         let delay = delay.min(ttl / 5).min(HEDGE_DELAY_MIN.max(left / 2));
-        let first = left.mul_f64(rand::random_range(0.45..0.65));
-        (first.max(delay), delay)
+        let reserve = RESERVE_TTL_MIN
+            .max(ttl)
+            .mul_f64(rand::random_range(0.10..0.15));
+        (left.saturating_sub(reserve).max(delay), delay)
     }
 
     /// Returns the HTTP request of an attempt that is hedged after `delay`.

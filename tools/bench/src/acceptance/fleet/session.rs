@@ -1,5 +1,6 @@
 //! One client: opens a session, acquires a lock, and then renews on one connection and watches on another.
 
+use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -32,6 +33,8 @@ struct Session {
     transport: Rc<Transport>,
     id: String,
     renewed: Notify,
+    /// Duration of the latest successful attempt to renew.
+    latency: Cell<Duration>,
 }
 
 /// Runs client `number` until its session is lost. Releases `turn` once it holds the lock.
@@ -48,6 +51,7 @@ pub async fn run(transport: Rc<Transport>, number: u32, turn: OwnedSemaphorePerm
         transport,
         id: opened.session,
         renewed: Notify::new(),
+        latency: Cell::default(),
     });
 
     // Separate tasks, so that an event polls only the future that it concerns.
@@ -100,6 +104,7 @@ impl Session {
                 renewed.context("the session was not renewed before its deadline")??;
             (latest, sent) = (serde_json::from_slice(&response)?, at);
             report.counts.renewals += 1;
+            self.latency.set(sent.elapsed());
             self.renewed.notify_waiters();
         }
     }
@@ -119,6 +124,8 @@ impl Session {
             }
             // Spreads the handshakes of a failed member's clients over a renewal interval.
             self.renewed.notified().await;
+            // A slow renewal shows that the member is still busy with handshakes.
+            sleep((20 * self.latency.get()).min(transport.process.plan.ttl)).await;
             sleep(Duration::from_millis(rand::random_range(25..225))).await;
         }
     }
