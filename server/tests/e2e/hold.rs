@@ -163,7 +163,7 @@ async fn a_holder_fails_over_when_its_member_stops() {
     };
     assert_eq!(end.unwrap_err().code(), Code::Unavailable);
 
-    let again = in_session(request, session);
+    let again = resuming(request, session, held.fencing_token);
     let other = &fixture.clients[1];
     let mut call = Call::of(other, again).await;
     assert_eq!(call.held().await, held);
@@ -190,7 +190,7 @@ async fn a_hold_resumed_at_another_member_outlives_its_first_call() {
     let request = in_session(lock("job"), lease);
     let mut first = Call::of(one, request.clone()).await;
     let held = first.held().await;
-    let mut again = Call::of(other, request).await;
+    let mut again = Call::of(other, resuming(request, lease, held.fencing_token)).await;
     assert_eq!(again.held().await, held);
     let later = Call::holding(one, lock("later")).await;
     drop(first);

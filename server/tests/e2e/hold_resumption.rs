@@ -11,6 +11,7 @@ use baton_proto::v1::{
 };
 use baton_test_cluster::client::Client;
 use bytes::Bytes;
+use tonic::Code;
 
 use crate::support::hold::{
     Call, candidate, group_member, in_session, job, lock, push, request_for, resuming, semaphore,
@@ -369,4 +370,58 @@ async fn a_token_without_a_session_is_a_new_request() {
     let fixture = Fixture::of(1).await;
     let mut call = Call::of(fixture.client(), resuming(lock("job"), 0, 500)).await;
     assert_ne!(call.held().await.fencing_token, 500);
+}
+
+#[tokio::test]
+async fn a_second_call_of_a_session_is_refused_with_the_token_of_the_first() {
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
+    let plain = |name: &str| request_for(What::Election(name.to_owned()));
+    let once = request_for(What::Once("task".to_owned()));
+    for (first, second) in [
+        (lock("a"), lock("a")),
+        (once.clone(), once),
+        (plain("b"), candidate("b", 1)),
+        (candidate("c", 1), plain("c")),
+        (candidate("d", 1), candidate("d", 2)),
+    ] {
+        let (_first, held, resume) = acquire(client, first).await;
+        for wait_ms in [Some(0), Some(1)] {
+            let request = HoldRequest {
+                wait_ms,
+                ..in_session(second.clone(), resume.session)
+            };
+            let refused = Call::of(client, request).await.response().await;
+            let error = refused.expect_err("a refusal");
+            assert_eq!(error.code(), Code::FailedPrecondition, "{error}");
+            let remedy = format!("`fencing_token` to {} ", held.fencing_token);
+            assert!(error.message().contains(&remedy), "{error}");
+        }
+        assert_eq!(Call::of(client, resume).await.held().await, held);
+    }
+}
+
+#[tokio::test]
+async fn concurrent_calls_of_a_session_do_not_share_a_lock() {
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
+    let request = HoldRequest {
+        wait_ms: Some(0),
+        ..in_session(lock("a"), grant(client, TTL).await)
+    };
+    let (mut one, mut other) =
+        tokio::join!(Call::of(client, request.clone()), Call::of(client, request));
+    assert_ne!(one.response().await.is_ok(), other.response().await.is_ok());
+}
+
+#[tokio::test]
+async fn a_retry_without_a_token_acquires_with_a_new_one_when_the_first_call_has_ended() {
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
+    for request in [lock("a"), candidate("b", 1)] {
+        let (first, held, resume) = acquire(client, request.clone()).await;
+        let mut retry = Call::of(client, in_session(request, resume.session)).await;
+        drop(first);
+        assert!(retry.eventually_held().await.fencing_token > held.fencing_token);
+    }
 }

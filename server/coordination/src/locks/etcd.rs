@@ -21,7 +21,7 @@ impl From<WaitError> for RpcError {
     fn from(error: WaitError) -> Self {
         match error {
             WaitError::Failed(error) => error.into(),
-            WaitError::AlreadyQueued => Self::AlreadyInWaitQueue,
+            WaitError::AlreadyQueued(token) => Self::AlreadyInWaitQueue(token),
             WaitError::NotFree => Self::AlreadyHeld,
             WaitError::Expired => Self::MutexExpired,
             WaitError::TooManyPermits => Self::TooManyPermits,

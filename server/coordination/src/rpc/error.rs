@@ -102,7 +102,8 @@ pub enum RpcError {
     QuotaExceeded(Arc<QuotaExceeded>),
     QuotaNotFound,
     TooManyQuotas,
-    AlreadyInWaitQueue,
+    /// The fencing token of the session's other call.
+    AlreadyInWaitQueue(i64),
     Deadlock(Arc<str>),
     /// The start of the stored value.
     NotAnInteger(Arc<str>),
@@ -470,9 +471,9 @@ impl RpcError {
                 "baton: no quota is set on exactly this prefix, queue or user",
             ),
             Self::TooManyQuotas => (FailedPrecondition, "baton: too many quotas"),
-            Self::AlreadyInWaitQueue => (
+            Self::AlreadyInWaitQueue(_) => (
                 FailedPrecondition,
-                "baton: this session already holds or is waiting for one of these locks",
+                "baton: this session already holds or is waiting for this lock or election",
             ),
             Self::Deadlock(_) => (Aborted, "baton: this session would wait for itself"),
             Self::NotAnInteger(_) => (
@@ -741,7 +742,7 @@ impl RpcError {
             | Self::TooManyQuotas
             | Self::TooManyWorkers
             | Self::ShardGroupInUse
-            | Self::AlreadyInWaitQueue
+            | Self::AlreadyInWaitQueue(_)
             | Self::NotAnInteger(_)
             | Self::CounterOverflow(_)
             | Self::LatchCountMissing
@@ -893,6 +894,12 @@ impl From<RpcError> for Status {
                 code,
                 format!(
                     "{text} {id}: the session has ended a hold with this or a higher ID; retry with a new ID"
+                ),
+            ),
+            RpcError::AlreadyInWaitQueue(token) => Self::new(
+                code,
+                format!(
+                    "{text}: set `fencing_token` to {token} to resume that call, or use another session"
                 ),
             ),
             RpcError::HoldIdInUse(id) => Self::new(

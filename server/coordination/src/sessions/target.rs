@@ -170,6 +170,14 @@ impl Target {
             .is_some_and(|it| matches!(it.mode, Mode::Candidate { .. }))
     }
 
+    /// Returns the names of the exclusive locks or of the election.
+    pub(super) fn exclusive_names(&self) -> &[String] {
+        match self.queued() {
+            Some(it) if matches!(it.mode, Mode::Exclusive | Mode::Candidate { .. }) => &it.names,
+            _ => &[],
+        }
+    }
+
     /// Returns the directory of the semaphore, if the target is permits.
     pub(super) fn semaphore(&self) -> Option<&str> {
         let permits = self

@@ -29,6 +29,15 @@ fn predecessor<'a>(state: &'a State, candidate: &Position, created: i64) -> Opti
     older.or_else(|| state.by_directory(&better).next_back())
 }
 
+/// Whether the `leader` key belongs to `candidacy`, and not to another call of its session. A
+/// handover rewrites the candidate's key, and a promotion by the call being resumed deletes it.
+fn is_elected(state: &State, candidacy: &Waiter, leader: &Bytes) -> bool {
+    state.create_revision(leader).is_some_and(|elected_at| {
+        let modified = state.mod_revision(candidacy.key());
+        elected_at > candidacy.create_revision && modified.is_none_or(|at| at >= elected_at)
+    })
+}
+
 /// Returns how many sessions lead before a candidate, including the current leader.
 pub(super) fn ahead(state: &State, candidate: &Position, created: i64) -> usize {
     let leader = candidate.leader();
@@ -55,15 +64,16 @@ impl WaitQueues {
         let leader = Position::exclusive(election.as_bytes(), lease);
         let queue = queue_of(&leader);
         let handover = ChangeListener::of_keys(core, [leader.key.clone()]);
+        let is_handed = |state: &State| is_elected(state, candidacy, &leader.key);
         loop {
-            // After a handover the candidate already has the leader's key.
-            let is_handed = |state: &State| state.create_revision(&leader.key).is_some();
             self.until_eligible(candidacy, &queue, is_handed, &handover, OnForeignKey::Fail)
                 .await?;
+            let adopts = is_handed(&core.stale_state());
             let ticket = WriteTicket::at_once();
             let enqueue = Enqueue {
                 conditions: if_best(election, &candidate.key, candidacy.create_revision),
                 also: Some(Box::new(delete(&candidate.key))),
+                adopts,
                 is_own: true,
                 ..self.enqueue(
                     ticket.by(caller),
@@ -73,7 +83,7 @@ impl WaitQueues {
                 )
             };
             match self.submit(enqueue).await {
-                Err(WaitError::NotFree) => {}
+                Err(WaitError::NotFree | WaitError::AlreadyQueued(_)) => {}
                 entered => return entered,
             }
         }

@@ -36,6 +36,8 @@ pub(super) struct Enqueue {
     pub(super) also: Option<Box<RequestOp>>,
     /// Create revision of the keys to adopt. If it is set, no key is created.
     pub(super) resumes: Option<i64>,
+    /// Whether to adopt keys that another call has created, instead of failing.
+    pub(super) adopts: bool,
     /// Whether the call [owns](KeyRef::own) the keys.
     pub(super) is_own: bool,
 }
@@ -65,6 +67,12 @@ impl Enqueue {
                 Some(create_revision) => (self.find(create_revision)?, false),
                 None => self.create(caller).await?,
             };
+            // An attempt with an unknown outcome may have created the keys.
+            let is_own =
+                outcome.is_created || has_unknown_attempt && outcome.create_revision > started_at;
+            if !is_own && !self.adopts {
+                return Err(WaitError::AlreadyQueued(outcome.create_revision));
+            }
             let mut mod_revision = outcome.mod_revision;
             if !outcome.is_created {
                 match self.adopt(&refs, outcome.create_revision, caller).await? {
@@ -72,9 +80,6 @@ impl Enqueue {
                     None => continue,
                 }
             }
-            // An attempt with an unknown outcome may have created the keys.
-            let is_own =
-                outcome.is_created || has_unknown_attempt && outcome.create_revision > started_at;
             for key_ref in &mut refs {
                 key_ref.entered(Claim {
                     create_revision: outcome.create_revision,
@@ -257,7 +262,7 @@ impl Outcome {
             };
             let is_same_txn = |key: &KeyValue| key.create_revision == first.create_revision;
             if own.len() < keys || !own.iter().all(is_same_txn) {
-                return Err(WaitError::AlreadyQueued);
+                return Err(WaitError::AlreadyQueued(first.create_revision));
             }
             (create_revision, mod_revision) = (first.create_revision, first.mod_revision);
         }

@@ -137,8 +137,27 @@ impl WaitQueues {
         self.submit(enqueue).await
     }
 
-    /// Like [`enter_for_call`](Self::enter_for_call), but creates keys only if they acquire at once. Keys of a failed attempt
-    /// would block later attempts until they were deleted. An existing waiter is resumed wherever it is in the queue.
+    /// Like [`enter_for_call`](Self::enter_for_call), but never shares the keys of another call.
+    ///
+    /// # Errors
+    /// As [`enter`](Self::enter), or [`WaitError::AlreadyQueued`] if a key exists.
+    pub async fn create_for_call(
+        &self,
+        proposer: Proposer<'_>,
+        positions: Vec<Position>,
+        lease: i64,
+        value: Option<Bytes>,
+    ) -> Result<Waiter, WaitError> {
+        let enqueue = Enqueue {
+            adopts: false,
+            is_own: true,
+            ..self.enqueue(proposer, positions, lease, value)
+        };
+        self.submit(enqueue).await
+    }
+
+    /// Like [`create_for_call`](Self::create_for_call), but creates keys only if they acquire at
+    /// once. Keys of a failed attempt would block later attempts until they were deleted.
     ///
     /// A candidate with a priority takes the leader's position directly. A request for permits can lose a race and join without
     /// acquiring, so the caller must still [`wait`](Self::wait), and give up if the waiter is blocked.
@@ -156,9 +175,6 @@ impl WaitQueues {
         lease: i64,
         value: Option<Bytes>,
     ) -> Result<Waiter, WaitError> {
-        if self.any_exists(&positions) {
-            return self.enter_for_call(proposer, positions, lease, value).await;
-        }
         let is_free: Vec<_> = positions.iter().flat_map(if_free).collect();
         let semaphore = positions
             .iter()
@@ -177,6 +193,7 @@ impl WaitQueues {
             }
             let enqueue = Enqueue {
                 conditions,
+                adopts: false,
                 is_own: true,
                 ..self.enqueue(proposer, positions.clone(), lease, value.clone())
             };
@@ -237,6 +254,7 @@ impl WaitQueues {
             value,
             conditions: Vec::new(),
             resumes: None,
+            adopts: true,
             is_own: false,
         }
     }

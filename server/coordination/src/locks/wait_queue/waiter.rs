@@ -94,9 +94,9 @@ pub enum WaitError {
     /// The proposal failed.
     #[error(transparent)]
     Failed(#[from] ProposeError),
-    /// Some keys of a multi-lock already exist.
+    /// Another call of the session has one of the keys, with this fencing token.
     #[error("the session is already in one of these wait queues")]
-    AlreadyQueued,
+    AlreadyQueued(i64),
     /// The conditions for joining do not hold.
     #[error("the conditions for joining the wait queue are not met")]
     NotFree,

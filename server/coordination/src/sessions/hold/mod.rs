@@ -5,6 +5,7 @@
 //! keys until the last `safe_until_ms` has passed. The only exception is the disconnect of a client
 //! that has set `keep_on_disconnect` to false.
 
+mod exclusive;
 mod job;
 mod loss;
 mod resume;
@@ -206,6 +207,9 @@ impl Hold {
         let target = self.target.keys(lease);
         let state = self.state();
         if self.resumed == 0 {
+            if !self.target.exclusive_names().is_empty() {
+                return Vec::new();
+            }
             // The session may have many other keys.
             let is_own = |key: &Bytes| state.lease_of(key) == Some(lease);
             return target.into_iter().filter(is_own).collect();
@@ -463,6 +467,9 @@ impl Hold {
             let registration = presence.register(coordinator, caller, lease).await?;
             return Ok(Acquired::Registration(registration));
         }
+        if self.is_joined && self.resumed == 0 {
+            Box::pin(self.outwait_earlier_call(timeout.as_mut())).await?;
+        }
         let waiter = self.enter().await?;
         if let Target::Election(election) = &self.target
             && waiter.is_candidacy()
@@ -566,11 +573,6 @@ impl Hold {
             if self.resumed != 0 {
                 return Box::pin(self.resume_waiter(proposer)).await;
             }
-            if self.is_joined {
-                let keys = positions.iter().map(|position| position.key.clone());
-                let keys = keys.chain(self.target.leader_key(lease));
-                wait_queues.take_over(keys, lease).await?;
-            }
             if self.is_try() {
                 let barrier = match self.target.semaphore().is_some() {
                     true => Some(coordinator.core().read_barrier().await?.detach()),
@@ -588,7 +590,7 @@ impl Hold {
                 }
                 return Ok(entered?);
             }
-            let entered = wait_queues.enter_for_call(proposer, positions, lease, value);
+            let entered = wait_queues.create_for_call(proposer, positions, lease, value);
             Ok::<_, RpcError>(entered.await?)
         };
         let waiter = match self.wait_timeout {
