@@ -301,6 +301,23 @@ async fn a_request_above_the_limit_is_reported_at_once_or_when_the_limit_drops()
 }
 
 #[tokio::test]
+async fn acquire_warns_if_the_stored_limit_overrides_the_requested_one() {
+    let fixture = Fixture::of(1).await;
+    let session = Session::open(fixture.client()).await;
+    let with_limit = |id, limit| pb::AcquireRequest {
+        limit,
+        ..permits(id, 1)
+    };
+    assert_eq!(session.holds(with_limit(1, 3)).await.warning, "");
+    assert_eq!(session.holds(with_limit(2, 0)).await.warning, "");
+    let warning = session.holds(with_limit(3, 1)).await.warning;
+    for text in ["limit of 1 is ignored", "\"s\" already has a limit of 3"] {
+        assert!(warning.contains(text), "{warning}");
+    }
+    assert_eq!(session.waits(with_limit(4, 1)).await.warning, warning);
+}
+
+#[tokio::test]
 async fn only_a_holder_of_permits_can_proclaim() {
     let fixture = Fixture::of(1).await;
     let session = Session::open(fixture.client()).await;

@@ -12,7 +12,8 @@ use baton_recipes_core::name::Interface;
 use baton_recipes_core::priority::Priority;
 use baton_recipes_core::session_holds::{Attempt, Entered, StoredHold, registration_key};
 use baton_recipes_core::txn::{if_modified, put};
-use baton_recipes_core::wait_queue::semaphore::{Request, if_none_joined, limit_key};
+use baton_recipes_core::wait_queue::keys::SEMAPHORES;
+use baton_recipes_core::wait_queue::semaphore::{Request, if_none_joined, limit_key, parse_limit};
 use baton_recipes_core::wait_queue::{Entry, Plan, Position, Rule, if_free};
 use batond_replication::core::admission::{pair_cost, txn_cost};
 use batond_replication::core::scan;
@@ -23,7 +24,7 @@ use prost::Message;
 use super::carried::Carried;
 use super::status::Tracked;
 use super::target::{Options, Target};
-use super::{check_id, retire, withdraw};
+use super::{check_id, read, retire, withdraw};
 use crate::common::lease::check_session;
 use crate::discovery::presence::Presence;
 use crate::locks::metrics::Waiting;
@@ -59,13 +60,14 @@ pub async fn acquire(
 ) -> Result<pb::HoldStatus, RpcError> {
     field_limits::acquire(&request)?;
     let releases = std::mem::take(&mut request.releases);
+    let limit = request.limit;
     let call = Acquisition::parse(coordinator, caller, request)?;
     let (hold, is_new) = match releases.is_empty() {
         true => call.enter().await?,
         false => Box::pin(call.enter_after(releases)).await?,
     };
     let hold = Tracked::new(coordinator, hold);
-    let status = match is_new && hold.stored.record.is_immediate {
+    let mut status = match is_new && hold.stored.record.is_immediate {
         true => hold.granted().await?,
         false if call.no_wait => {
             let decided = withdraw::unless_granted(coordinator, caller, call.lease, call.id);
@@ -85,7 +87,29 @@ pub async fn acquire(
         }
         _ => {}
     }
+    if let Some(semaphore) = call.target.semaphore().filter(|_| limit != 0) {
+        let warning = limit_warning(coordinator, semaphore, limit).await;
+        status.warning = warning.unwrap_or_default();
+    }
     Ok(status)
+}
+
+/// Returns a warning if the stored limit overrides the `requested` one. The text is the same for
+/// every hold, so that a client can log it once.
+async fn limit_warning(
+    coordinator: &Coordinator,
+    semaphore: &str,
+    requested: u32,
+) -> Option<String> {
+    // The hold exists, so a failed read must not fail the call.
+    let stored = read(coordinator, &limit_key(semaphore)).await.ok()??;
+    let stored = parse_limit(&stored.value).filter(|stored| *stored != requested)?;
+    let name = semaphore.strip_prefix(SEMAPHORES)?;
+    Some(format!(
+        "the requested limit of {requested} is ignored, because semaphore {name:?} already has a \
+         limit of {stored}; request {stored}, or change the limit with SetLimit or `batonctl \
+         semaphore limit`"
+    ))
 }
 
 impl<'a> Acquisition<'a> {
