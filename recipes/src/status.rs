@@ -112,7 +112,7 @@ impl LockStatus {
         let revision = revision(response.header.as_ref());
         let mut reads = reads(response);
         let mut status = Status::of_lock(name.to_string(), reads.next().unwrap_or_default());
-        status.set_candidates(reads.next().unwrap_or_default());
+        status.set_candidates(reads.next().unwrap_or_default(), |_| false);
         let entry = |entry: StatusEntry<'_>| {
             let lease = entry.pair.lease;
             let waiter = Waiter {

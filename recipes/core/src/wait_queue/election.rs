@@ -79,12 +79,34 @@ pub fn if_best(election: &str, candidate: &Bytes, create_revision: i64) -> Vec<C
 ///
 /// The transaction also rewrites the candidate's key, which is how [`withdraw`] detects the handover.
 pub fn hand_over(election: &str, leader: &Bytes, token: i64, successor: &KeyValue) -> TxnRequest {
+    let mut txn = appoint(election, token, successor);
+    txn.success.insert(0, delete(leader));
+    txn
+}
+
+/// Like [`hand_over`], for a successor in the leader's own session. Both lead with the same key,
+/// which one transaction cannot delete and create. So the first transaction resigns, and the second
+/// appoints the successor unless another candidate has been elected in between.
+pub fn hand_over_in_session(
+    election: &str,
+    leader: &Bytes,
+    token: i64,
+    successor: &KeyValue,
+) -> [TxnRequest; 2] {
+    let conditions = appoint(election, token, successor).compare;
+    let resign = when(conditions, vec![delete(leader)]);
+    [resign, appoint(election, 0, successor)]
+}
+
+/// Creates the leader key of `successor`, if the election's queue has only the key with `token`, or
+/// for 0 is empty.
+fn appoint(election: &str, token: i64, successor: &KeyValue) -> TxnRequest {
     let next = keys::waiter(election.as_bytes(), successor.lease);
     let next = put(&next, successor.value.clone(), successor.lease);
     let mut txn = put_again(&successor.key, successor.create_revision);
     let is_alone = if_only(keys::range(election.as_bytes()), token);
     txn.compare.insert(0, is_alone);
-    txn.success.splice(..0, [delete(leader), next]);
+    txn.success.insert(0, next);
     txn
 }
 

@@ -52,10 +52,23 @@ impl Status {
     }
 
     /// Sets the candidates with a priority, given the keys under [`keys::candidates`](super::keys::candidates) in any order.
-    pub fn set_candidates(&mut self, mut keys: Vec<KeyValue>) {
-        // A new leader may not have deleted its candidate key yet.
+    ///
+    /// Omits the key with which the leader has waited, if that has yet to be deleted. The server
+    /// deletes it when it promotes a candidate, so if the leader's lease `is_sdk_session`, only a
+    /// handover leaves one. Otherwise any older key of the leader's session may be that key.
+    pub fn set_candidates(
+        &mut self,
+        mut keys: Vec<KeyValue>,
+        is_sdk_session: impl Fn(i64) -> bool,
+    ) {
         if let Some(leader) = self.queue.first() {
-            keys.retain(|pair| leader_key_of(&pair.key).is_none_or(|(_, key)| key != leader.key));
+            let elected_at = leader.create_revision;
+            let is_leftover = |pair: &KeyValue| {
+                leader_key_of(&pair.key).is_some_and(|(_, key)| key == leader.key)
+                    && pair.create_revision < elected_at
+                    && (pair.mod_revision == elected_at || !is_sdk_session(leader.lease))
+            };
+            keys.retain(|pair| !is_leftover(pair));
         }
         self.candidates = succession(keys);
     }
@@ -237,22 +250,42 @@ mod tests {
     #[test]
     fn candidates_wait_behind_the_queue_by_priority_and_then_by_age() {
         let mut status = of_lock("a", &["a/1", "a/5"]);
-        status.set_candidates(pairs(&[
-            "baton.recipes/candidates/a/00002/3",
-            "baton.recipes/candidates/a/00002/2",
-            "baton.recipes/candidates/a/00001/4",
-        ]));
+        status.set_candidates(
+            pairs(&[
+                "baton.recipes/candidates/a/00002/3",
+                "baton.recipes/candidates/a/00002/2",
+                "baton.recipes/candidates/a/00001/4",
+            ]),
+            |_| false,
+        );
         assert_eq!(leases(&status), (vec![1], vec![5, 4, 2, 3]));
     }
 
     #[test]
-    fn the_leaders_candidate_key_and_malformed_keys_are_not_candidates() {
+    fn a_malformed_key_is_not_a_candidate() {
         let mut status = of_lock("a", &["a/1"]);
-        status.set_candidates(pairs(&[
-            "baton.recipes/candidates/a/00002/1",
-            "baton.recipes/candidates/a/data",
-        ]));
+        status.set_candidates(pairs(&["baton.recipes/candidates/a/data"]), |_| false);
         assert_eq!(status.candidates().count(), 0);
+    }
+
+    #[test]
+    fn a_candidate_of_the_leaders_session_is_listed_unless_it_has_become_that_leader() {
+        // The leader was elected at revision 5.
+        let is_listed = |create_revision, mod_revision, is_sdk_session| {
+            let mut status = of_lock("a", &["a/5"]);
+            let candidate = KeyValue {
+                create_revision,
+                mod_revision,
+                ..pair("baton.recipes/candidates/a/00002/5", 5)
+            };
+            status.set_candidates(vec![candidate], |_| is_sdk_session);
+            status.candidates().count() == 1
+        };
+        for is_sdk_session in [false, true] {
+            assert!(is_listed(6, 6, is_sdk_session));
+            assert!(!is_listed(4, 5, is_sdk_session));
+            assert_eq!(is_listed(4, 4, is_sdk_session), is_sdk_session);
+        }
     }
 
     #[test]

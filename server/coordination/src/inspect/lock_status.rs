@@ -58,7 +58,7 @@ pub(super) async fn read_status(core: &Core, name: String) -> Result<Status, Rpc
     let candidates = read_candidates(core, &name).await?;
     let queue = read_queue(core, &name).await?;
     let mut status = Status::of_lock(name, queue);
-    status.set_candidates(candidates);
+    status.set_candidates(candidates, |it| core.stale_state().is_sdk_session(it));
     Ok(status)
 }
 

@@ -58,7 +58,7 @@ async fn of_lock(core: &Core, name: String, after: i64, len: usize) -> Result<St
     };
     pairs.extend(read(core, page).await?);
     let mut status = Status::of_lock(name, pairs);
-    status.set_candidates(candidates);
+    status.set_candidates(candidates, |it| core.stale_state().is_sdk_session(it));
     Ok(status)
 }
 

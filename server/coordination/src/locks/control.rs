@@ -1,7 +1,7 @@
 //! RPCs that change a queue from outside a hold: forced release, release requests, limits, proclaim and handover.
 
 use baton_proto::etcdserverpb::response_op::Response;
-use baton_proto::etcdserverpb::{PutRequest, RangeRequest, TxnRequest};
+use baton_proto::etcdserverpb::{PutRequest, RangeRequest, TxnRequest, TxnResponse};
 use baton_proto::log::Caller;
 use baton_proto::mvccpb::KeyValue;
 use baton_proto::v1 as pb;
@@ -12,11 +12,12 @@ use baton_recipes_core::wait_queue::txn::{put_if_created, request_release};
 use baton_recipes_core::wait_queue::{election, semaphore};
 use batond_replication::core::admission::txn_cost;
 use batond_replication::core::scan;
+use futures_util::future::join;
 
 use super::status::{QueueName, semaphore_directory};
 use super::wait_queue::{self, Actor};
 use crate::Coordinator;
-use crate::common::dedup::{self, with_note};
+use crate::common::dedup::{self, with_note, without_id};
 use crate::rpc::error::RpcError;
 
 /// Maximum number of release requests in one transaction.
@@ -214,7 +215,7 @@ impl Coordinator {
         let status = self.read_queue_for_write(caller, of, has_leader).await?;
         let leader = status.queue().next().map(|entry| entry.pair);
         let leader = leader.filter(|leader| leader.create_revision == fencing_token);
-        let leader = &leader.ok_or(RpcError::StaleLeaderToken)?.key;
+        let leader = leader.ok_or(RpcError::StaleLeaderToken)?;
         let waiting = succession(self.read_candidates(caller, &election).await?);
         let mut waiting = waiting.into_iter().map(|(_, pair)| pair);
         let candidate = waiting.find(|candidate| match &to {
@@ -223,8 +224,14 @@ impl Coordinator {
             None => false,
         });
         let candidate = candidate.ok_or(RpcError::NoSuccessor)?;
-        let txn = election::hand_over(&election, leader, fencing_token, &candidate);
-        let handed = self.rpc.write(caller, txn).await?;
+        let key = &leader.key;
+        let handed = if candidate.lease == leader.lease {
+            let txns = election::hand_over_in_session(&election, key, fencing_token, &candidate);
+            Box::pin(self.resign_and_appoint(caller, txns)).await?
+        } else {
+            let txn = election::hand_over(&election, key, fencing_token, &candidate);
+            self.rpc.write(caller, txn).await?
+        };
         let header = handed.header.filter(|_| handed.succeeded);
         let token = header.ok_or(RpcError::NoSuccessor)?.revision;
         // A session without a stream would remain a candidate, too. After a failure, its next call settles the handover.
@@ -234,5 +241,27 @@ impl Coordinator {
             let _ = self.wait_queues.settle(hold).await;
         }
         Ok(token)
+    }
+
+    /// Commits a handover within one session, and returns the response to the appointment. Its
+    /// transactions share a log entry, so that no other candidate is elected between them.
+    async fn resign_and_appoint(
+        &self,
+        caller: &Caller,
+        [resign, appoint]: [TxnRequest; 2],
+    ) -> Result<TxnResponse, RpcError> {
+        // A retry replays the appointment, whose revision is the new token.
+        let resigner = without_id(caller);
+        let both = join(
+            self.rpc.write(&resigner, resign),
+            self.rpc.write(caller, appoint),
+        );
+        match self.core().sharing_entries(both).await {
+            (_, Ok(appointed)) if appointed.succeeded => Ok(appointed),
+            (Err(error), _) => Err(error),
+            // Other errors would tell the caller that it still leads.
+            (Ok(resigned), _) if resigned.succeeded => Err(RpcError::StaleLeaderToken),
+            (Ok(_), appointed) => appointed,
+        }
     }
 }

@@ -217,3 +217,34 @@ async fn a_narrow_role_is_promoted_and_resigns() {
     session.release(2).await;
     session.holds(no_wait(campaign(3))).await;
 }
+
+#[tokio::test]
+async fn the_candidates_of_the_leaders_session_are_listed() {
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
+    let [(leader, _), (next, _)] = leader_and_candidate(client).await;
+    let older = next.waits(candidate(2, 6)).await;
+    leader.release(1).await;
+    next.watch().await.granted(1).await;
+    let newer = next.waits(candidate(3, 7)).await;
+    let of = Some(pb::line_request::Of::Election("e".into()));
+    let line = baton(client).line(pb::LineRequest { of }).await;
+    let candidates = line.expect("a response").into_inner().candidates;
+    let tokens = Vec::from_iter(candidates.iter().map(|it| it.fencing_token));
+    assert_eq!(tokens, [older.fencing_token, newer.fencing_token]);
+}
+
+#[tokio::test]
+async fn a_leader_hands_over_to_its_own_session_past_a_better_candidate() {
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
+    let [(own, held), (better, _)] = leader_and_candidate(client).await;
+    own.waits(candidate(2, 9)).await;
+    let (mut watch, _promotes) = (own.watch().await, better.watch().await);
+    let token = hand_over(client, held.fencing_token, &own).await;
+    assert_eq!(Some(watch.granted(2).await.fencing_token), token);
+    assert!(token > Some(held.fencing_token));
+    assert_eq!(watch.lost(1).await, Code::Released);
+    own.try_release(1).await.expect("a release");
+    assert_eq!(queued_leases(client, "e").await, [own.id]);
+}

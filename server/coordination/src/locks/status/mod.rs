@@ -236,7 +236,10 @@ impl Coordinator {
         let is_election = matches!(of, QueueName::Election(_));
         let (mut status, ..) = self.read_front(caller, of.clone(), None).await?;
         if is_election {
-            status.set_candidates(self.readable_candidates(caller, status.name()).await?);
+            let candidates = self.readable_candidates(caller, status.name()).await?;
+            status.set_candidates(candidates, |it| {
+                self.core().stale_state().is_sdk_session(it)
+            });
         }
         let cut = status.blockers().nth(FOREIGN_MAX).map(|it| it.index);
         let is_listed =

@@ -18,7 +18,10 @@ impl Coordinator {
         let (mut status, ..) = self.read_front(caller, of.clone(), Some(SHOWN_MAX)).await?;
         // The name of a lock may also be that of an election.
         if status.limit().is_none() {
-            status.set_candidates(self.readable_candidates(caller, status.name()).await?);
+            let candidates = self.readable_candidates(caller, status.name()).await?;
+            status.set_candidates(candidates, |it| {
+                self.core().stale_state().is_sdk_session(it)
+            });
         }
         let shown = status.entries().take(SHOWN_MAX.into());
         let places = shown.map(|entry| pb::Place {
