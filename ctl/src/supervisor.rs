@@ -9,6 +9,9 @@
 //!   command                      own process group, which receives the signals
 //! ```
 //!
+//! On Linux, the supervisor adopts the command's orphans. When the command has exited, it also
+//! stops the descendants that have left the process group.
+//!
 //! With `--foreground` the command stays in the group of `batonctl` so that it can read from the terminal. Its descendants
 //! are then stopped one by one, only on Linux and only by the supervisor, and they may keep running if the command exits by itself.
 //!
@@ -505,11 +508,9 @@ async fn supervise_command(
     let socket = Socket::from(std::io::stdin().as_fd().try_clone_to_owned()?);
     socket.set_nonblocking(true)?;
     let (directives, mut reports) = UnixStream::from_std(socket)?.into_split();
+    adopt_orphans();
     let shared_group = match rustix::process::getppid() {
-        Some(owner) if options.foreground => {
-            adopt_orphans();
-            Some(rustix::process::getpgid(Some(owner))?)
-        }
+        Some(owner) if options.foreground => Some(rustix::process::getpgid(Some(owner))?),
         _ => None,
     };
     // Install the handlers first, because the command may be suspended as soon as it starts.
@@ -550,7 +551,7 @@ async fn supervise_command(
     let stopped_for = (watch.stopping != Stopping::No).then_some(watch.until.cause);
     if stopped_for.is_some() {
         // Kill the command's remaining processes too.
-        watch.signal_command(Signal::KILL);
+        watch.signal_leftovers(Signal::KILL);
     }
     let code = code_of(status);
     let _ = reports
@@ -664,14 +665,14 @@ impl Monitor {
             return;
         }
         self.status_message("the command has exited; stopping its remaining processes (SIGTERM)");
-        self.signal_command(Signal::TERM);
-        self.signal_command(Signal::CONT);
+        self.signal_leftovers(Signal::TERM);
+        self.signal_leftovers(Signal::CONT);
         let grace = self.until.kill.saturating_sub(self.until.terminate);
         let mut until = self.until;
         let killed_at = now() + grace;
         while self.processes.has_live_process() {
             if now() >= killed_at.min(until.kill) {
-                self.signal_command(Signal::KILL);
+                self.signal_leftovers(Signal::KILL);
             }
             // Renewals keep extending the deadline.
             tokio::select! {
@@ -679,11 +680,17 @@ impl Monitor {
                 () = tokio::time::sleep(LEFTOVER_POLL) => {}
                 Some(directive) = directives.next() => match Directive::decode(&directive) {
                     Some(Directive::Until(later)) => until = later,
-                    Some(Directive::Kill) => self.signal_command(Signal::KILL),
+                    Some(Directive::Kill) => self.signal_leftovers(Signal::KILL),
                     Some(Directive::Signal(_)) | None => {}
                 },
             }
         }
+    }
+
+    /// Signals every process of a command that has exited.
+    fn signal_leftovers(&self, signal: Signal) {
+        self.signal_command(signal);
+        self.processes.signal_detached(signal);
     }
 
     fn held(&self) -> &'static str {

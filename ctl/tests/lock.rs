@@ -435,12 +435,16 @@ async fn a_partition_kills_the_command_even_if_standard_error_blocks() {
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn a_partitioned_waiter_reports_that_it_lost_its_position() {
+async fn a_partitioned_waiter_with_a_timeout_reports_that_it_lost_its_position() {
     let server = Server::start().await;
     let proxy = server.cluster.members[0].proxy();
     let mut holder = server.lock(&[], "echo ready; sleep 600");
     assert_eq!(holder.line().await, "ready");
-    let waiting = server.lock_at(&proxy.address(), &[WARNING_TTL], "echo never");
+    let waiting = server.lock_at(
+        &proxy.address(),
+        &[WARNING_TTL, "--timeout=1h"],
+        "echo never",
+    );
     waiting.wait_for_stderr("waiting for the lock").await;
     partition(&proxy);
     let stderr = waiting.exits_with(75).await;
@@ -449,6 +453,45 @@ async fn a_partitioned_waiter_reports_that_it_lost_its_position() {
         "the lock \"name\" was not acquired, and the wait queue position was lost",
     ] {
         assert!(stderr.contains(text), "{text:?} is missing: {stderr}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_waiter_without_a_timeout_outlasts_an_outage() {
+    let server = Server::start().await;
+    let proxy = server.cluster.members[0].proxy();
+    let hold = |line| Background::with_script(&server.address, line, "echo ready; exec sleep 600");
+    let mut holders = ["lock name --ttl=1h", "semaphore s --ttl=1h"].map(hold);
+    for holder in &mut holders {
+        assert_eq!(holder.line().await, "ready");
+    }
+    let wait = |line: &str| {
+        let line = format!("{line} {WARNING_TTL}");
+        Background::with_script(&proxy.address(), &line, "echo acquired")
+    };
+    let lines = [
+        "lock name",
+        "elect name",
+        "elect name --priority=1",
+        "semaphore s",
+    ];
+    let mut waiters = lines.map(wait);
+    for waiter in &waiters {
+        waiter.wait_for_stderr("waiting for the").await;
+    }
+    partition(&proxy);
+    for waiter in &waiters {
+        waiter
+            .wait_for_stderr("waiting again with a new session")
+            .await;
+    }
+    heal(&proxy);
+    for holder in &holders {
+        holder.signal(Signal::TERM);
+    }
+    for waiter in &mut waiters {
+        assert_eq!(waiter.line().await, "acquired");
     }
 }
 
@@ -527,6 +570,29 @@ async fn stopping_a_command_also_stops_its_children() {
     wait_for_exit(child).await;
     holder.signal(Signal::CONT);
     holder.exits_with(76).await;
+}
+
+/// Starts a daemon in a session of its own, and prints its PID.
+const START_DAEMON: &str = "rm -f first; (setsid sh -c 'echo $$ > first; exec sleep 600' &); \
+    while ! [ -s first ]; do sleep 0.01; done; cat first";
+
+#[tokio::test]
+async fn a_daemon_is_stopped_before_the_lock_is_released() {
+    let server = Server::start().await;
+    let mut holder = server.lock(&[], START_DAEMON);
+    let daemon = holder.read_pid().await;
+    let mut next = server.lock(&[], "echo acquired");
+    assert_eq!(next.line().await, "acquired");
+    assert!(!is_running(daemon));
+}
+
+#[tokio::test]
+async fn a_daemon_is_killed_with_its_command() {
+    let server = Server::start().await;
+    let mut holder = server.lock(&[], &format!("{START_DAEMON}; exec sleep 600"));
+    let daemon = holder.read_pid().await;
+    holder.signal(Signal::KILL);
+    wait_for_exit(daemon).await;
 }
 
 #[tokio::test]

@@ -36,8 +36,9 @@ command's exit code. VALUE is published to observers; by default, it identifies 
 Without a command, prints its key and value once elected, and leads until SIGINT (Ctrl-C) or
 SIGTERM.
 
-If leadership is lost, the command is stopped as in `batonctl lock`, and batonctl exits with code
-76. With --repeat, it campaigns again instead, however long the cluster is unreachable.
+Without --timeout, a candidate keeps waiting through any outage. If leadership is lost, the command
+is stopped as in `batonctl lock`, and batonctl exits with code 76. With --repeat, it campaigns again
+instead, however long the cluster is unreachable.
 
 Candidates are elected in FIFO order. Candidates with a --priority come after all candidates without
 one, lowest number first. A priority never preempts the current leader.
@@ -83,7 +84,7 @@ pub struct Elect {
     /// Priority, from 0 (elected first) to 65535 (elected last)
     #[arg(long, value_name = "NUMBER", conflicts_with_all = ["listen", "candidates"])]
     priority: Option<u16>,
-    /// Campaign again after losing leadership or the position in the queue
+    /// Campaign again after losing leadership or being removed from the queue
     #[arg(long)]
     repeat: bool,
     #[command(flatten)]
@@ -185,17 +186,17 @@ impl Elect {
         .await?;
         *has_campaigned = true;
         let value = value.map_or_else(|| holding.session.label().to_owned(), str::to_owned);
-        let election = holding.session.election(name);
         let held = match self.priority {
             priority if self.options.never_waits() => {
-                let tried = try_campaign(&election, &value, priority).await;
+                let tried = try_campaign(&holding.session.election(name), &value, priority).await;
                 holding.finish_try(tried).await?
             }
-            Some(priority) => {
-                let campaign = election.campaign(&value).priority(priority);
-                holding.wait_with_priority(campaign).await?
+            Some(priority) => holding.wait_with_priority(&value, priority).await?,
+            None => {
+                holding
+                    .wait(|it| Ok(it.session.election(name).campaign(&value)))
+                    .await?
             }
-            None => holding.wait(election.campaign(&value)).await?,
         };
         let fence = held.grant().fence().clone();
         let environment = vec![

@@ -108,6 +108,7 @@ pub struct Holding<'a> {
     /// Whether to release on request (`--yield`).
     pub yields: bool,
     pub reporter: Reporter,
+    command: &'a [OsString],
     /// Registered from the start, so that no signal is missed between two steps.
     signals: &'a mut Signals,
     grace: Duration,
@@ -137,7 +138,7 @@ impl<'a> Holding<'a> {
         options: &'a Options,
         name: &'a str,
         words: Wording,
-        command: &[OsString],
+        command: &'a [OsString],
         signals: &'a mut Signals,
     ) -> Result<Self> {
         let timeout = Timeout::start(options.timeout);
@@ -171,6 +172,7 @@ impl<'a> Holding<'a> {
                 quiet: options.quiet
                     || Program::current() == Program::Etcdctl && !std::io::stderr().is_terminal(),
             },
+            command,
             signals,
             grace,
             timeout,

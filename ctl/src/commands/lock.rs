@@ -31,8 +31,11 @@ use crate::supervisor::HoldKind;
     override_usage = "batonctl lock [options] <NAME> [-- COMMAND...]\n       batonctl lock list [PREFIX]\n       batonctl lock show <NAME>\n       batonctl lock release <NAME> --token=<TOKEN>\n       batonctl lock release <NAME> --ask[=<WHY>]",
     after_help = "\
 Waits for the lock in FIFO order, runs the command, releases the lock, and exits with the command's
-exit code (128 + N if signal N killed it). Background processes that the command leaves behind are
-stopped before the release, unless you pass --leave.
+exit code (128 + N if signal N killed it). Processes that the command leaves behind, including
+daemons, are stopped before the release, unless you pass --leave.
+
+Without --timeout or --try, a waiter keeps waiting through any outage. If its lease expires, it
+joins the end of the queue again.
 
 Without a command, prints the lock's key and holds the lock until SIGINT (Ctrl-C) or SIGTERM, even
 when started in the background of a script.
@@ -45,10 +48,10 @@ Signals are forwarded to the command, except those that were ignored at startup:
 and SIGINT when a script starts batonctl with &. Use SIGTERM in those cases.
 
 If the lease cannot be renewed, the command gets SIGTERM and, after --grace, SIGKILL. Both arrive
-before the lease can expire, even if batonctl itself is stopped or killed. This cannot stop a daemon
-that has left the command's process group (setsid), or a suspended machine that resumes after the
-lock has passed on. To be safe from those, write with `batonctl put --fence`, or have the resource
-that you write to check the fencing token.
+before the lease can expire, even if batonctl itself is stopped or killed. On Linux, SIGKILL also
+reaches the processes that have left the command's process group. Nothing can stop a suspended
+machine that resumes after the lock has passed on. To be safe from that, write with
+`batonctl put --fence`, or have the resource that you write to check the fencing token.
 
 Environment of the command:
   BATON_FENCING_TOKEN             Greater than the token of every earlier holder
@@ -59,7 +62,7 @@ Environment of the command:
   ETCD_LOCK_KEY, ETCD_LOCK_REV    As set by etcdctl
 
 Exit codes, besides the command's own:
-  75    The lock was not acquired (--try, --timeout, deadlock, or connection lost while waiting)
+  75    The lock was not acquired (--try, --timeout, deadlock, or the waiter was removed)
   76    The lock was lost and the command was stopped
   127   The command was not found
 
@@ -224,24 +227,24 @@ impl Run {
         let only_try = self.only_try || self.options.never_waits();
         let held = if self.read {
             holding.wanted = Wanted::Shared(name.to_owned());
-            let lock = holding.session.rw_lock(name);
+            let lock = |it: &Holding<'_>| it.session.rw_lock(name);
             match only_try {
-                true => holding.finish_try(lock.try_read().await).await?,
-                false => holding.wait(lock.read()).await?,
+                true => holding.finish_try(lock(&holding).try_read().await).await?,
+                false => holding.wait(|it| Ok(lock(it).read())).await?,
             }
         } else if self.and.is_empty() {
-            let mutex = holding.session.mutex(name);
+            let mutex = |it: &Holding<'_>| it.session.mutex(name);
             match only_try {
-                true => holding.finish_try(mutex.try_lock().await).await?,
-                false => holding.wait(mutex.lock()).await?,
+                true => holding.finish_try(mutex(&holding).try_lock().await).await?,
+                false => holding.wait(|it| Ok(mutex(it).lock())).await?,
             }
         } else {
             let names = self.and.iter().map(String::as_str).chain([name]);
             holding.wanted = Wanted::Exclusive(names.clone().map(str::to_owned).collect());
-            let all = holding.session.multi_lock(names);
+            let all = |it: &Holding<'_>| it.session.multi_lock(names.clone());
             match only_try {
-                true => holding.finish_try(all.try_lock().await).await?,
-                false => holding.wait(all.lock()).await?,
+                true => holding.finish_try(all(&holding).try_lock().await).await?,
+                false => holding.wait(|it| Ok(all(it).lock())).await?,
             }
         };
         let fence = held.grant().fence().clone();

@@ -153,10 +153,18 @@ impl Run {
         let mut terminations = Signals::new(true)?;
         let limit = Timeout::start(self.options.timeout);
         let start = Start::default();
+        let mut outage = None;
         let done = loop {
-            let session = tokio::select! {
-                session = limit.prepare(self.options.open(context, command)) => session?,
-                signal = terminations.end() => return Err(Failure::silent(exit_code_for(signal))),
+            let session = match outage.take() {
+                Some(failure) => {
+                    self.options
+                        .reopen(context, command, &failure, &mut terminations)
+                        .await?
+                }
+                None => tokio::select! {
+                    session = limit.prepare(self.options.open(context, command)) => session?,
+                    signal = terminations.end() => return Err(Failure::silent(exit_code_for(signal))),
+                },
             };
             let done = match session.run_once(name) {
                 Ok(once) => {
@@ -189,10 +197,12 @@ impl Run {
                 }
                 done => done,
             };
-            close_after(context, session, &done).await;
+            close_after(context, session.clone(), &done).await;
             // If the session was lost before the command started, keep waiting with a new session.
             match done {
-                Err(failure) if failure.code == LOST && !start.has_started.get() => {}
+                done if start.has_started.get() => break done,
+                Err(failure) if self.options.outlasts(&failure, &session) => outage = Some(failure),
+                Err(failure) if failure.code == LOST => {}
                 done => break done,
             }
         };

@@ -183,18 +183,24 @@ impl Run {
         let mut signals = Signals::new(!command.is_empty())?;
         let mut holding =
             Holding::open(context, &self.options, name, WORDING, command, &mut signals).await?;
-        let semaphore = holding.session.semaphore(name, self.limit.unwrap_or(1))?;
-        holding.wanted = Wanted::Permits(semaphore.clone(), self.permits);
+        let open = |it: &mut Holding<'_>| -> Result<_> {
+            let semaphore = it.session.semaphore(name, self.limit.unwrap_or(1))?;
+            it.wanted = Wanted::Permits(semaphore.clone(), self.permits);
+            Ok(semaphore)
+        };
+        let semaphore = open(&mut holding)?;
         let has_warned = warn_if_limit_differs(&semaphore, self.limit).await;
         let held = if self.only_try || self.options.never_waits() {
             let tried = semaphore.try_acquire_many(self.permits).await;
             holding.finish_try(tried).await?
         } else {
-            holding.wait(semaphore.acquire_many(self.permits)).await?
+            holding
+                .wait(|it| Ok(open(it)?.acquire_many(self.permits)))
+                .await?
         };
         if !has_warned {
             // Another client may have stored its limit first.
-            warn_if_limit_differs(&semaphore, self.limit).await;
+            warn_if_limit_differs(&open(&mut holding)?, self.limit).await;
         }
         let slots = match &held {
             Held::Permit(permit) => permit.slots().await?.iter().map(u32::to_string).collect(),

@@ -4,13 +4,14 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;
 
-use baton_recipes::{Error, Session, SessionBuilder};
+use baton_recipes::{Error, LossReason, Session, SessionBuilder, SessionState};
 use clap::Args;
 
 use super::timeout::{ALLOWANCE, seconds};
 use crate::context::Context;
-use crate::error::{Failure, Result};
+use crate::error::{Failure, LOST, NOT_ACQUIRED, Result};
 use crate::go::{self, rounded};
+use crate::signals::{Signals, exit_code_for};
 use crate::supervise::Reporter;
 
 /// The TTL of a session that holds nothing.
@@ -18,6 +19,9 @@ pub const TEMPORARY_TTL: Duration = Duration::from_secs(10);
 
 /// Upper bound on the default grace period.
 const DEFAULT_GRACE_MAX: Duration = Duration::from_secs(5);
+
+/// Pause before each attempt to replace a session, so that a cluster that is down is not flooded.
+const REOPEN_DELAY: Duration = Duration::from_millis(500);
 
 /// Options shared by all commands that acquire and hold something.
 #[derive(Args, Debug)]
@@ -69,6 +73,48 @@ impl Options {
             ));
         }
         Ok(session)
+    }
+
+    /// Whether a wait that has ended with `failure` continues in a [new session](Self::reopen).
+    /// Without a timeout, a wait outlasts any outage, but not its removal by another client.
+    pub fn outlasts(&self, failure: &Failure, session: &Session) -> bool {
+        let state = *session.state().borrow();
+        let is_cut_off = matches!(state, SessionState::Lost(LossReason::DeadlinePassed));
+        let is_removed = matches!(failure.code, LOST | NOT_ACQUIRED) && !is_cut_off;
+        self.timeout.is_none() && failure.is_transient && !is_removed
+    }
+
+    /// Opens the next session of a wait that has ended with `failure`, however long the cluster is
+    /// unavailable.
+    pub async fn reopen(
+        &self,
+        context: &Context,
+        command: &[OsString],
+        failure: &Failure,
+        signals: &mut Signals,
+    ) -> Result<Session> {
+        // The other lines are advice about misspelt endpoints.
+        let cause = failure.text.lines().next().unwrap_or_default();
+        let reporter = Reporter { quiet: self.quiet };
+        reporter.report(format_args!("{cause}; waiting again with a new session"));
+        let opening = async {
+            loop {
+                tokio::time::sleep(REOPEN_DELAY).await;
+                match self
+                    .builder(context, command)
+                    .open()
+                    .await
+                    .map_err(Failure::from)
+                {
+                    Err(failure) if failure.is_transient => {}
+                    opened => return opened,
+                }
+            }
+        };
+        tokio::select! {
+            opened = opening => opened,
+            signal = signals.end() => Err(Failure::silent(exit_code_for(signal))),
+        }
     }
 
     /// Whether `--timeout` is 0, which is equivalent to `--try`.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use baton_recipes::{Acquire, Error, Hold, Leadership, Position};
+use baton_recipes::{Acquire, Error, Hold, Position};
 use tokio::sync::oneshot;
 
 use super::{CLEANUP_TIMEOUT, Held, Holding, is_denied, nesting, not_acquired_in_outage};
@@ -18,24 +18,50 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 const WAITERS_PER_INTERVAL: u64 = 50;
 
 impl<'a> Holding<'a> {
-    /// Waits in the queue and reports progress.
-    pub async fn wait<G>(&mut self, acquire: Acquire<G>) -> Result<Held>
+    /// Waits in the queue and reports progress. `acquire` is called once for each session.
+    pub async fn wait<G>(
+        &mut self,
+        acquire: impl Fn(&mut Self) -> Result<Acquire<G>>,
+    ) -> Result<Held>
     where
         G: From<Hold> + Into<Held> + 'static,
     {
-        let (enqueued, position) = oneshot::channel();
-        let acquire = acquire.on_enqueued(move |position| {
-            let _ = enqueued.send(position);
-        });
-        self.wait_for(acquire, position).await
+        loop {
+            let (enqueued, position) = oneshot::channel();
+            let acquire = acquire(self)?.on_enqueued(move |position| {
+                let _ = enqueued.send(position);
+            });
+            match self.wait_for(acquire, position).await {
+                Ok(held) => return Ok(held),
+                Err(failure) => self.rejoin_after(failure).await?,
+            }
+        }
     }
 
     /// Waits as a candidate with a priority, outside the queue, and reports progress.
-    pub async fn wait_with_priority(&mut self, acquire: Acquire<Leadership>) -> Result<Held> {
-        let (enqueued, position) = oneshot::channel();
-        // The whole queue is ahead of such a candidate.
-        let _ = enqueued.send(Position(1));
-        self.wait_for(acquire, position).await
+    pub async fn wait_with_priority(&mut self, value: &str, priority: u16) -> Result<Held> {
+        loop {
+            let (enqueued, position) = oneshot::channel();
+            // The whole queue is ahead of such a candidate.
+            let _ = enqueued.send(Position(1));
+            let campaign = self.session.election(self.name).campaign(value);
+            match self.wait_for(campaign.priority(priority), position).await {
+                Ok(held) => return Ok(held),
+                Err(failure) => self.rejoin_after(failure).await?,
+            }
+        }
+    }
+
+    /// Replaces the session if the wait outlasts `failure`, and otherwise returns `failure`.
+    async fn rejoin_after(&mut self, failure: Failure) -> Result<()> {
+        if !self.options.outlasts(&failure, &self.session) {
+            return Err(failure);
+        }
+        let opening = self
+            .options
+            .reopen(self.context, self.command, &failure, self.signals);
+        self.session = opening.await?;
+        Ok(())
     }
 
     async fn wait_for<G: From<Hold> + Into<Held> + 'static>(

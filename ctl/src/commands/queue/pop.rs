@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use super::command::{COMPLETED, JobCommand, Overrides, RETURNED, describe, failure};
 use crate::commands::session::{Options, close_after};
-use crate::commands::timeout::Timeout;
+use crate::commands::timeout::{ALLOWANCE, Timeout};
 use crate::context::Context;
 use crate::error::{Failure, LOST, NOT_ACQUIRED, Result};
 use crate::output;
@@ -54,24 +54,46 @@ impl Pop {
         let mut signals = Signals::new(!self.command.is_empty())?;
         let limit = Timeout::start(self.options.timeout);
         let opening = self.options.open(context, &self.command);
-        let session = limit.prepare(opening).await?;
-        let done = self.pop(context, &session, limit, &mut signals).await;
-        close_after(context, session, &done).await;
-        done
+        let mut session = limit.prepare(opening).await?;
+        loop {
+            let done = match self.claim(context, &session, limit, &mut signals).await {
+                Ok((job, command)) => self.process(context, job, command, &mut signals).await,
+                Err(failure) if !self.only_try && self.options.outlasts(&failure, &session) => {
+                    let _ = timeout(ALLOWANCE, session.clone().close()).await;
+                    let opening =
+                        self.options
+                            .reopen(context, &self.command, &failure, &mut signals);
+                    session = opening.await?;
+                    continue;
+                }
+                Err(failure) => Err(failure),
+            };
+            close_after(context, session, &done).await;
+            return done;
+        }
     }
 
-    async fn pop(
+    async fn claim(
         &self,
         context: &Context,
         session: &Session,
         limit: Timeout,
         signals: &mut Signals,
-    ) -> Result<()> {
+    ) -> Result<(Job, JobCommand)> {
         let command = JobCommand::new(&self.command, session, &self.options)?;
-        let job = tokio::select! {
-            job = self.wait(context, session, limit) => job?,
-            signal = signals.end() => return Err(Failure::silent(exit_code_for(signal))),
-        };
+        tokio::select! {
+            job = self.wait(context, session, limit) => Ok((job?, command)),
+            signal = signals.end() => Err(Failure::silent(exit_code_for(signal))),
+        }
+    }
+
+    async fn process(
+        &self,
+        context: &Context,
+        job: Job,
+        command: JobCommand,
+        signals: &mut Signals,
+    ) -> Result<()> {
         if self.command.is_empty() {
             return print(job).await;
         }
