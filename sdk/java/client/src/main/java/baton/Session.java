@@ -215,7 +215,7 @@ final class Session {
                 see(renewed.number("revision"));
                 extend(call.sentAt, renewed);
                 states.update();
-                watch.noteRenewal();
+                watch.noteRenewal(Clock.now() - call.sentAt);
                 apply(renewed);
                 cursor = renewed.text("cursor");
                 due = call.sentAt + renewalInterval;
@@ -264,9 +264,14 @@ final class Session {
         // The hedges of a whole fleet would be a storm of handshakes, so only a client that waits for something is in a
         // hurry to leave a hung member.
         boolean waits = watch.hasWaitingHolds() || transport.isPolling();
-        double share = waits ? 0 : ThreadLocalRandom.current().nextDouble(0.45, 0.65);
-        call.hedging = new Call.Hedging((long) (share * Clock.until(deadline())), ttl / 5);
+        call.hedging = new Call.Hedging(waits ? 0 : idleHedgeDelay(Clock.until(deadline()), ttl), ttl / 5);
         call.sessionDeadline = deadline();
+    }
+
+    /** Returns the delay that puts the first hedge of an idle session's renewal just before the deadline. */
+    static long idleHedgeDelay(long timeLeft, long ttl) {
+        double reserve = ThreadLocalRandom.current().nextDouble(0.10, 0.15) * Math.max(ttl, Clock.millis(10_000));
+        return Math.max(0, timeLeft - (long) reserve);
     }
 
     /** Keeps a session that is presumed lost on the server while handlers run, so that their outcomes count. */

@@ -12,16 +12,21 @@ final class SessionWatch {
 
     private final Session session;
     private final Transport transport;
+    private final long ttl;
     private final long keepalive;
     private final AtomicInteger waitingHolds = new AtomicInteger();
     private final AtomicLong renewals = new AtomicLong();
     private final Waiters due = new Waiters();
+    /** How long the winning attempt of the latest renewal took. */
+    private volatile long renewalTime;
+
     private boolean hasOpened;
     private boolean hasWarned;
 
     SessionWatch(Session session, Transport transport, long ttl) {
         this.session = session;
         this.transport = transport;
+        this.ttl = ttl;
         keepalive = Math.min(ttl / 3, Clock.millis(10_000));
     }
 
@@ -38,7 +43,8 @@ final class SessionWatch {
         return waitingHolds.get() > 0;
     }
 
-    void noteRenewal() {
+    void noteRenewal(long took) {
+        renewalTime = took;
         renewals.incrementAndGet();
         wake();
     }
@@ -65,10 +71,16 @@ final class SessionWatch {
                 session.awaitEnd(Clock.after(ThreadLocalRandom.current().nextLong(BLOCKED_DELAY, 2 * BLOCKED_DELAY)));
             }
             // The clients of a failed member reconnect one by one, with their renewals, unless they are waiting.
-            Threads.uninterruptibly(() -> due.await(
-                    Clock.NEVER, () -> hasWaitingHolds() || renewals.get() > broken || session.loss() != null));
+            Threads.uninterruptibly(() -> due.await(Clock.NEVER, () -> renewals.get() > broken || cannotWait()));
+            // A slow renewal shows that the member is still busy with handshakes.
+            long settled = Clock.after(Math.min(20 * renewalTime, ttl));
+            Threads.uninterruptibly(() -> due.await(settled, this::cannotWait));
             session.awaitEnd(Clock.after(Transport.backoff(failures) + Transport.reopenJitter()));
         }
+    }
+
+    private boolean cannotWait() {
+        return hasWaitingHolds() || session.loss() != null;
     }
 
     /** Applies the messages of one stream, and returns its failure. */

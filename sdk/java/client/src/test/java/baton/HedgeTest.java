@@ -29,6 +29,7 @@ import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.ValueSource;
 
 class HedgeTest {
@@ -277,6 +278,13 @@ class HedgeTest {
                 .headers()
                 .get("grpc-metadata-baton-attempt-timeout");
         long millis = Long.parseLong(announced.replace("m", ""));
-        assertTrue(waits ? millis == 50 : millis > 0.4 * HOUR_MILLIS && millis < 0.65 * HOUR_MILLIS, announced);
+        assertTrue(waits ? millis == 50 : millis > 0.8 * HOUR_MILLIS && millis <= 0.9 * HOUR_MILLIS, announced);
+    }
+
+    @ParameterizedTest
+    @CsvSource({"60000, 40000, 31000, 34000", "10000, 6000, 4500, 5000", "3000, 1000, 0, 0"})
+    void anIdleSessionHedgesJustBeforeItsDeadline(long ttl, long timeLeft, long least, long most) {
+        long delay = Session.idleHedgeDelay(Clock.millis(timeLeft), Clock.millis(ttl));
+        assertTrue(delay >= Clock.millis(least) && delay <= Clock.millis(most), delay + " ns");
     }
 }
