@@ -216,13 +216,30 @@ func TestOnlyASessionThatWaitsForNothingPostponesItsFirstHedge(t *testing.T) {
 		waiters     int64
 		polls       int32
 		least, most time.Duration
-	}{{0, 0, 25 * time.Minute, 39 * time.Minute}, {1, 0, 0, 0}, {0, 1, 0, 0}} {
-		s := &session{t: &transport{}, deadline: now().add(time.Hour)}
+	}{{0, 0, 50 * time.Minute, 54 * time.Minute}, {1, 0, 0, 0}, {0, 1, 0, 0}} {
+		s := &session{t: &transport{}, ttl: time.Hour, deadline: now().add(time.Hour)}
 		s.waiters.Store(test.waiters)
 		s.t.polls.Store(test.polls)
 		var req request
 		if s.describeRenewal(&req); req.firstHedgeDelay < test.least || req.firstHedgeDelay > test.most {
 			t.Errorf("%+v: the delay is %v", test, req.firstHedgeDelay)
+		}
+	}
+}
+
+func TestAShortTTLLeavesASecondForTheFirstHedge(t *testing.T) {
+	s := &session{t: &transport{}, ttl: time.Second, deadline: now().add(time.Second)}
+	var req request
+	if s.describeRenewal(&req); req.firstHedgeDelay != 0 {
+		t.Errorf("the delay is %v", req.firstHedgeDelay)
+	}
+}
+
+func TestASlowRenewalDelaysTheStreamByAtMostOneTTL(t *testing.T) {
+	for took, want := range map[time.Duration]time.Duration{time.Second: 20 * time.Second, time.Minute: time.Minute} {
+		s := &session{ttl: time.Minute}
+		if s.renewalTime.Store(int64(took)); s.reopenDelay() != want {
+			t.Errorf("after a renewal of %v, the delay is %v, want %v", took, s.reopenDelay(), want)
 		}
 	}
 }

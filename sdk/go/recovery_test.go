@@ -159,7 +159,10 @@ func TestALateRenewalOfALiveSessionCountsAndAnnouncesItsHedgeDelay(t *testing.T)
 		delays <- r.Header.Get("Grpc-Metadata-Baton-Attempt-Timeout")
 		delay(w, r, forward)
 	})
-	h := must(p.client(t, baton.Options{TTL: 4 * shortTTL}).Lock(ctx, "a"))(t)
+	c := p.client(t, baton.Options{TTL: 4 * shortTTL})
+	h := must(c.Lock(ctx, "a"))(t)
+	// Without a waiter, the first hedge would come just before the deadline.
+	async(func() error { return errorOf(c.Lock(ctx, "a")) })
 	// The third request belongs to the second renewal.
 	for range 3 {
 		equal(t, must(time.ParseDuration(receive(t, delays)+"s"))(t) > 0, true)

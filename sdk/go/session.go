@@ -44,6 +44,8 @@ type session struct {
 	straysFound, releaseDue, streamDue chan struct{}
 	// These count the waiting holds, the successful renewals, and the undelivered calls of cleanUp.
 	waiters, renewals, cleanups atomic.Int64
+	// renewalTime is the duration of the latest renewal's successful attempt.
+	renewalTime atomic.Int64
 
 	mu               sync.Mutex
 	deadline, atRisk instant
@@ -277,7 +279,8 @@ func (s *session) describeRenewal(req *request) {
 	// something is in a hurry to leave a hung member.
 	req.firstHedgeDelay, req.sessionDeadline = 0, s.deadline
 	if s.waiters.Load() == 0 && s.t.polls.Load() == 0 {
-		req.firstHedgeDelay = time.Duration(float64(s.deadline.remaining()) * (0.45 + 0.2*rand.Float64()))
+		reserve := time.Duration(float64(max(s.ttl, 10*time.Second)) * (0.10 + 0.05*rand.Float64()))
+		req.firstHedgeDelay = max(s.deadline.remaining()-reserve, 0)
 	}
 }
 
@@ -302,6 +305,7 @@ func (s *session) renewOnce(ctx context.Context) (instant, error) {
 	s.cursor = response.Cursor
 	s.extendLocked(sent, fromMillis(response.Safe))
 	s.unlock()
+	s.renewalTime.Store(int64(now() - sent))
 	s.renewals.Add(1)
 	notify(s.streamDue)
 	s.apply(response.sessionUpdate)

@@ -1,6 +1,7 @@
 package baton
 
 import (
+	"context"
 	"math/rand/v2"
 	"time"
 )
@@ -62,9 +63,24 @@ func (s *session) watch() {
 			}
 			sleep(s.ctx, blockedStreamDelay+rand.N(blockedStreamDelay))
 		}
-		// The clients of a failed member reconnect one by one, with their renewals, unless they are waiting.
-		for broken := s.renewals.Load(); s.waiters.Load() == 0 && s.renewals.Load() == broken && await(s.ctx, s.streamDue); {
-		}
+		s.awaitTurnToReopen()
 		sleep(s.ctx, backoff(failures)+rand.N(reopenJitter))
 	}
+}
+
+// awaitTurnToReopen makes the clients of a failed member reconnect one by one, after their
+// renewals. It returns as soon as a hold is waiting.
+func (s *session) awaitTurnToReopen() {
+	for broken := s.renewals.Load(); s.waiters.Load() == 0 && s.renewals.Load() == broken && await(s.ctx, s.streamDue); {
+	}
+	ctx, cancel := context.WithTimeout(s.ctx, s.reopenDelay())
+	defer cancel()
+	for s.waiters.Load() == 0 && await(ctx, s.streamDue) {
+	}
+}
+
+// reopenDelay follows the renewal. A slow renewal shows that the member is still busy with
+// handshakes.
+func (s *session) reopenDelay() time.Duration {
+	return min(20*time.Duration(s.renewalTime.Load()), s.ttl)
 }
