@@ -3637,8 +3637,9 @@ pub struct HoldStatus {
     /// Whether a waiting hold needs more permits than the semaphore's limit, which was lowered. The client should release it.
     #[prost(bool, tag = "8")]
     pub exceeds_limit: bool,
-    /// Set by `RenewSession` and `WatchSession` while the hold waits behind a key that is not a holder or waiter of its lock or election, such as a
-    /// nested lock. The text names the key and the remedy. The client should log it whenever it changes.
+    /// A problem and its remedy. The client should log each distinct text once. `Acquire` sets it, in any state, if the semaphore's stored
+    /// limit differs from the request's `limit`; later statuses do not repeat that warning. `RenewSession` and `WatchSession` set it while
+    /// the hold waits behind a key that is not a holder or waiter of its lock or election, such as a nested lock.
     #[prost(string, tag = "9")]
     pub warning: ::prost::alloc::string::String,
 }
@@ -3743,7 +3744,8 @@ pub struct HoldRequest {
     /// Number of permits to acquire at once from a `semaphore`. Default: 1.
     #[prost(uint32, tag = "11")]
     pub permits: u32,
-    /// Initial total number of permits of a `semaphore`. Ignored if the semaphore already has a limit; see `SetLimit`. Default: 1.
+    /// Initial total number of permits of a `semaphore`. Default: 1. If the semaphore already has a limit, that one applies (see
+    /// `SetLimit`): `Hold` reports it in `Held.limit`, and `Acquire` returns a `warning` if it differs from a nonzero `limit`.
     #[prost(uint32, tag = "12")]
     pub limit: u32,
     /// Priority of a candidate in an `election`, from 0 (first) to 65535 (last). Ties are broken in FIFO order. Candidates without a
@@ -3764,7 +3766,8 @@ pub struct HoldRequest {
     pub ttl_ms: u32,
     /// Session of another call to join or resume, or 0 for a new session. Calls that share a session share one lease and count as
     /// one client for deadlock detection: a call that would make the session wait for itself is rejected. Use one session per task
-    /// or thread. Do not request the same exclusive lock twice with one session, because both calls would hold it.
+    /// or thread. A session has one call per exclusive lock or election. Without `fencing_token`, another call waits for the first to
+    /// end, and fails with `CONFLICT` after the session's TTL plus 2 s, or after `wait_ms`.
     #[prost(int64, tag = "6")]
     pub session: i64,
     /// Fencing token of the hold or wait to resume, or 0 for a new request. Take it and `session` from the last response of the
@@ -5029,8 +5032,8 @@ pub mod baton_client {
             self.inner.unary(req, path, codec).await
         }
         /// Atomically transfers the leadership of an election to a candidate that has a priority. There is exactly one leader at every
-        /// revision. Fails with `FAILED_PRECONDITION` if the token is not the leader's, if no such candidate exists, or if a candidate
-        /// without a priority is waiting.
+        /// revision, except that a handover within one session has one revision without a leader. Fails with `FAILED_PRECONDITION` if the
+        /// token is not the leader's, if no such candidate exists, or if a candidate without a priority is waiting.
         ///
         /// POST /v1/hand-over
         pub async fn hand_over(
@@ -7475,8 +7478,8 @@ pub mod baton_server {
             tonic::Status,
         >;
         /// Atomically transfers the leadership of an election to a candidate that has a priority. There is exactly one leader at every
-        /// revision. Fails with `FAILED_PRECONDITION` if the token is not the leader's, if no such candidate exists, or if a candidate
-        /// without a priority is waiting.
+        /// revision, except that a handover within one session has one revision without a leader. Fails with `FAILED_PRECONDITION` if the
+        /// token is not the leader's, if no such candidate exists, or if a candidate without a priority is waiting.
         ///
         /// POST /v1/hand-over
         async fn hand_over(
