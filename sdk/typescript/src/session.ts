@@ -20,6 +20,10 @@ export const DEADLINE_CHECK_INTERVAL = 1000;
 export const RETRY_PAUSE = 500;
 /** The least time before another attempt at a stream that does not open. */
 const BLOCKED_STREAM_DELAY = 30_000;
+/** A broken stream stays closed for this multiple of a renewal's duration. */
+const REOPEN_DELAY_FACTOR = 20;
+/** A shorter TTL leaves as much time for a renewal's hedges as this one. */
+const HEDGE_RESERVE_TTL_MIN = 10_000;
 /** Maximum time for which the standby thread renews after the event loop's last sign of life, in TTLs. */
 const STANDBY_TTLS_MAX = 6;
 /** Options of a call that outlasts any outage. */
@@ -84,7 +88,9 @@ export class Session {
   /** Number of holds that are waiting. */
   #waiters = 0;
   /** Reopens the stream if it is broken. */
-  #wakeStream: (() => void) | undefined;
+  #wakeStream: AbortController | undefined;
+  /** Tells a broken stream how long a successful renewal took. */
+  #onRenewal: ((duration: number) => void) | undefined;
   #period = new AbortController();
   #verdict: PromiseWithResolvers<void> = Promise.withResolvers();
   /** The deadline is `safeMs` after `sent` was started. */
@@ -279,7 +285,7 @@ export class Session {
   /** Notes that a hold is waiting until `wait` has settled. */
   trackWait<T>(wait: Promise<T>): Promise<T> {
     this.#waiters++;
-    this.#wakeStream?.();
+    this.#wakeStream?.abort();
     return wait.finally(() => this.#waiters--);
   }
 
@@ -436,7 +442,7 @@ export class Session {
       this.#owner.onChange();
       this.#cursor = renewal.cursor ?? "";
       this.#renewals++;
-      this.#wakeStream?.();
+      this.#onRenewal?.(sent.elapsed());
       this.#apply(renewal);
     });
   }
@@ -478,9 +484,18 @@ export class Session {
         }
       }
       // The clients of a failed member reconnect one by one, with their renewals, unless they are waiting.
-      if (this.#waiters === 0 && !this.isLost()) await new Promise<void>((resolve) => (this.#wakeStream = resolve));
+      if (this.#waiters === 0) await this.#delayReopening();
       await sleep(backoff(failures) + Math.random() * REOPEN_JITTER, signals);
     }
+  }
+
+  /** Waits for a renewal and a little longer, or until a hold is waiting or the session ends. */
+  async #delayReopening(): Promise<void> {
+    const signals = [(this.#wakeStream = new AbortController()).signal, this.ended];
+    const renewed = new Promise<number>((resolve) => (this.#onRenewal = resolve));
+    const duration = await race(renewed, signals).catch(() => 0);
+    // A slow renewal shows that the member is still busy with handshakes.
+    await sleep(Math.min(REOPEN_DELAY_FACTOR * Number(duration), this.#ttl), signals);
   }
 
   #apply({ holds = [], claims }: SessionUpdate): void {
@@ -519,8 +534,8 @@ export class Session {
   async #sendRenewal(limits: CallOptions): Promise<SessionRenewal> {
     const body = (): object => ({ ...this.#renewalBody(), cursor: this.#cursor, releases: this.releases.oldest() });
     // The hedges of a whole fleet would be a storm of handshakes, so only a client that waits for something hurries.
-    const firstHedgeDelay = (): number =>
-      this.#waiters + this.#transport.polls > 0 ? 0 : this.remaining() * (0.45 + 0.2 * Math.random());
+    const reserve = (0.1 + 0.05 * Math.random()) * Math.max(this.#ttl, HEDGE_RESERVE_TTL_MIN);
+    const firstHedgeDelay = (): number => (this.#waiters + this.#transport.polls > 0 ? 0 : this.remaining() - reserve);
     const hedging = { hedgeDelayMax: this.#ttl / 5, firstHedgeDelay, sessionRemaining: (): number => this.remaining() };
     const options = { ...RECOVERY, isRenewal: true, isTimed: true, ...hedging, ...limits };
     const renewal = await this.#transport.call<SessionRenewal>(RENEW_PATH, body, options);

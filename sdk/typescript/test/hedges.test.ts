@@ -128,7 +128,8 @@ for (const isWaiting of [false, true]) {
       proxy.calls
         .filter(({ path }) => path === RENEW)
         .map(({ headers }) => parseInt(String(headers["grpc-metadata-baton-attempt-timeout"])));
-    await until(() => delays().some((delay) => delay <= 1500 === isWaiting));
+    // A punctual renewal has 8.5 s left, of which 1.5 to 2.25 s are reserved for the hedges.
+    await until(() => delays().some((delay) => (isWaiting ? delay <= 1500 : delay > 6000 && delay <= 7000)));
   });
 }
 
