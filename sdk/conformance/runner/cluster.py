@@ -17,7 +17,7 @@ from .waiting import PATIENCE, Failure, expect
 MEMBERS = range(3)
 USER = "app"
 #: The user's role covers the recipes whose names start with "KIND.", and the keys that start with `DATA_PREFIX`.
-RECIPE_KINDS = ("lock", "election", "queue", "shards")
+RECIPE_KINDS = ("lock", "election", "semaphore", "queue", "shards")
 DATA_PREFIX = "data/"
 
 #: Longer than the cluster's own timeouts, whose errors name the member.

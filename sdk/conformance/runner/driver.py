@@ -185,7 +185,7 @@ class Work:
         if command.works and self._resumes(command.works[-1]):
             # As one span, the two terms overlap with any holder in between.
             self.span = command.works[-1].span
-        elif not command.fields.get("shared"):
+        elif not command.fields.get("shared") and "limit" not in command.fields:
             self.driver.spans.append(self.span)
 
     def _resumes(self, term: Work) -> bool:
@@ -207,12 +207,21 @@ class Work:
     async def is_safe(self) -> bool:
         return await self.verdict(self.send("check"))
 
+    async def has_signal(self) -> bool:
+        """Reads the signal as child work would. Unlike the `signal` event, the result is ordered after all earlier events."""
+        return bool((await self.send("step").ends_with(None)).fields["signalled"])
+
     async def expect_safe(self, when: str) -> None:
         expect(await self.is_safe(), f"check() of {self.span} failed {when}")
         expect(not self.signal, f"{self.span} got the loss signal {when}")
 
     async def expect_lost(self, when: str) -> None:
         expect(not await self.is_safe(), f"check() of {self.span} succeeded {when}")
+
+    async def expect_over(self, when: str) -> None:
+        """Expects that child work would stop, whether it watches the signal or calls check()."""
+        expect(await self.has_signal(), f"{self.span} had no signal {when}")
+        await self.expect_lost(when)
 
     async def check_until(self, stop: Callable[[], object]) -> None:
         """Checks repeatedly until a check fails or `stop` is true."""

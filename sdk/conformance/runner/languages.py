@@ -22,6 +22,8 @@ class Language:
     libc_clock: bool = True
     #: At a timeout, the client reports Busy if it has had to wait, without asking the cluster.
     infers_busy: bool = False
+    #: The signal reaches child work: it fires when a callback ends, and `close()` signals a bare hold instead of releasing it.
+    signals_children: bool = True
 
 
 LANGUAGES = (
@@ -30,7 +32,7 @@ LANGUAGES = (
     Language("go", SDK / "go/driver/run", libc_clock=False),
     Language("typescript", SDK / "typescript/driver/run", dynamic=True, event_loop=True),
     Language("java", SDK / "java/driver/run", interrupts=True),
-    Language("rust", SDK / "conformance/rust/run", event_loop=True, grpc=True, infers_busy=True),
+    Language("rust", SDK / "conformance/rust/run", event_loop=True, grpc=True, infers_busy=True, signals_children=False),
 )
 
 #: Holds a lock for as long as a connection lasts. The runner's tests use it to show that the scenarios detect an unsafe client.

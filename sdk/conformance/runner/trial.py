@@ -219,6 +219,11 @@ class Trial:
             raise Failure(f"{failure}; it has the tokens {tokens}") from None
         return tokens
 
+    async def end_of(self, span: Span) -> str:
+        """Returns how a hold has ended according to the hold history, which must be enabled, or "" if it records no end."""
+        holds = (await self.api.call("/v1/history", {"lock": span.resource, "newest_first": True})).get("holds", [])
+        return next((hold.get("end", "") for hold in holds if int(hold["fencing_token"]) == span.token), "")
+
     async def evict(self, work: Work) -> None:
         """Force-releases a hold, as an operator would."""
         self.log(f"force-releasing {work.span}")

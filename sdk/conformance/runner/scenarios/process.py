@@ -71,7 +71,7 @@ async def _tasks(driver: Driver) -> int:
 
 @case(24)
 async def thousand_holds(t: Trial) -> None:
-    """1,000 holds need a bounded number of threads and connections, and close() leaves none."""
+    """1,000 holds need a bounded number of threads and connections, and close() leaves no thread or connection."""
     names = [t.name("lock", str(number)) for number in range(HOLDS)]
     pending = iter(names)
 
@@ -80,7 +80,8 @@ async def thousand_holds(t: Trial) -> None:
             await driver.send("acquire", name=name).ends_with(None)
 
     async with t.group.turn, t.group.cpus.reserve():
-        driver = await t.spawn()
+        # close() waits one stop margin for the holds, which nothing releases.
+        driver = await t.spawn(env={"BATON_STOP_MARGIN": "1s"})
         tasks, threads = await _tasks(driver), driver.process.threads()
         await asyncio.gather(*(acquire() for _ in range(CONCURRENT_ACQUIRES)))
         for what, count, limit in (
@@ -91,8 +92,9 @@ async def thousand_holds(t: Trial) -> None:
             t.log(f"{HOLDS} holds added {count} {what}")
             expect(count <= limit, f"{HOLDS} holds added {count} {what}; the limit is {limit}")
         await driver.send("close").ends_with(None)
-    for name in (names[0], names[-1]):
-        await t.expect_tokens(name, [], "after close()")
+    if not t.language.signals_children:
+        for name in (names[0], names[-1]):
+            await t.expect_tokens(name, [], "after close()")
 
     async def is_clean() -> bool:
         return await _tasks(driver) <= tasks and driver.process.connections() == 0

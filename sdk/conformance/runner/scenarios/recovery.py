@@ -14,7 +14,9 @@ _IMPATIENT = {"BATON_COMMAND_TIMEOUT": f"{_COMMAND_TIMEOUT}s"}
 
 
 async def _write_during_outage(t: Trial, *, expires: bool) -> None:
-    driver, proxy = await t.proxied(ttl=t.ttl if expires else LONG_TTL, env=_IMPATIENT)
+    # A failed leader keeps its term for one stop margin, which would be a tenth of the long TTL.
+    env = _IMPATIENT if expires else {**_IMPATIENT, "BATON_STOP_MARGIN": "1s"}
+    driver, proxy = await t.proxied(ttl=t.ttl if expires else LONG_TTL, env=env)
     candidate = driver.send("lead", name=t.name("election"), value="driver")
     first = await candidate.started()
     proxy.cut_off()

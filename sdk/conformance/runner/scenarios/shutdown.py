@@ -4,19 +4,33 @@ import asyncio
 
 from ..case import case
 from ..cluster import DATA_PREFIX
+from ..driver import Driver, Work
 from ..trial import LONG_TTL, Trial
 from ..waiting import expect
 from .loss import VIGIL
+from .ownership import sdks_only
 
 _PATIENT = {"BATON_CLOSE_TIMEOUT": f"{LONG_TTL}s"}
 
 
+async def _hold_bare(t: Trial, driver: Driver) -> Work:
+    return await driver.send("acquire", name=t.name("lock", "bare"), watch=t.language.signals_children).started()
+
+
+async def _release_at_signal(t: Trial, bare: Work) -> None:
+    """Ends a bare hold during close(). The Rust driver has dropped its guard by itself."""
+    if t.language.signals_children:
+        await bare.signalled()
+        await t.expect_tokens(bare.span.resource, [bare.token], "after its signal, but before its release")
+        await bare.send("release").ends_with("Lost")
+
+
 @case(29, quick=True, seconds=2)
 async def close_waits(t: Trial) -> None:
-    """close() fails waiters, serves a running block until it ends, and then releases the bare holds."""
-    name, bare = t.name("lock"), t.name("lock", "bare")
+    """close() fails waiters, serves a running block until it ends, and then signals the bare holds and awaits their release."""
+    name = t.name("lock")
     driver = await t.driver(env=_PATIENT)
-    await driver.send("acquire", name=bare).ends_with(None)
+    bare = await _hold_bare(t, driver)
     work = await driver.hold(name, nests=True)
     waiter = driver.send("lock", name=name)
     await t.queued(name, 2)
@@ -26,21 +40,38 @@ async def close_waits(t: Trial) -> None:
     expect(not rival.span, "close() released the lock under a running block")
     await waiter.ends_with("Closed")
     await work.expect_safe("during close()")
+    if t.language.signals_children:
+        await bare.expect_safe("while a block, which may rely on it, was running")
     await work.send("put", key=DATA_PREFIX + t.name("key"), value="closing").ends_with(None)
     await work.send("nest", name=t.name("lock", "inner")).ends_with(None)
     expect(not closing.result, "close() returned while a block was running")
     await work.leave()
+    await _release_at_signal(t, bare)
     await closing.ends_with(None)
     await rival.granted()
-    await t.expect_tokens(bare, [], "after close()")
+    await t.expect_tokens(bare.span.resource, [], "after close()")
+
+
+@case(29, quick=True, seconds=3)
+@sdks_only
+async def close_keeps_bare_holds(t: Trial) -> None:
+    """close() signals a bare lock or leadership that is never released, returns, and does not hand it over."""
+    driver = await t.driver(env={**_PATIENT, "BATON_STOP_MARGIN": "1s"})
+    leader = await driver.send("acquire", name=t.name("election"), election=True, value="driver").started()
+    holds = (await _hold_bare(t, driver), leader)
+    await driver.send("close").ends_with(None)
+    await asyncio.sleep(VIGIL)
+    for hold in holds:
+        await t.expect_tokens(hold.span.resource, [hold.token], "after close()")
+        await hold.expect_over("after close()")
 
 
 @case(29, seconds=25)
 async def close_times_out(t: Trial) -> None:
-    """close() renews until its timeout. It then signals the loss, releases the bare holds, and lets the block's lock expire."""
-    name, bare, timeout = t.name("lock"), t.name("lock", "bare"), t.ttl + 2
+    """close() renews until its timeout. It then signals the loss, and lets the holds that are still in use expire."""
+    name, timeout = t.name("lock"), t.ttl + 2
     driver = await t.driver(ttl=t.ttl, env={"BATON_CLOSE_TIMEOUT": f"{timeout}s"})
-    await driver.send("acquire", name=bare).ends_with(None)
+    bare = await _hold_bare(t, driver)
     work = await driver.hold(name)
     rival = await t.rival(name)
     closing = driver.send("close")
@@ -48,7 +79,11 @@ async def close_times_out(t: Trial) -> None:
     expect(waited > timeout - 0.1, f"the block was signalled {waited:.3f} s into a close timeout of {timeout} s")
     await closing.done()
     await work.expect_lost("after the close timeout")
-    await t.queued(bare, 0)
+    if t.language.signals_children:
+        await bare.expect_over("after the close timeout")
+        await t.expect_tokens(bare.span.resource, [bare.token], "right after the close timeout")
+    else:
+        await t.queued(bare.span.resource, 0)
     await t.expect_tokens(name, [work.token, rival.token], "right after the close timeout")
     await rival.granted()
     await work.leave("Lost")
@@ -57,9 +92,9 @@ async def close_times_out(t: Trial) -> None:
 @case(29, seconds=2)
 async def close_inside_work(t: Trial) -> None:
     """close() inside a block neither deadlocks nor releases the lock, and the shutdown finishes when the block ends."""
-    name, bare = t.name("lock"), t.name("lock", "bare")
+    name = t.name("lock")
     driver = await t.driver(env=_PATIENT)
-    await driver.send("acquire", name=bare).ends_with(None)
+    bare = await _hold_bare(t, driver)
     work = await driver.hold(name, nests=True)
     rival = await t.rival(name)
     await work.send("nest", run="close").ends_with(None)
@@ -67,4 +102,5 @@ async def close_inside_work(t: Trial) -> None:
     expect(not rival.span, "close() released the lock under the block that called it")
     await work.leave()
     await rival.granted()
-    await t.queued(bare, 0)
+    await _release_at_signal(t, bare)
+    await t.queued(bare.span.resource, 0)

@@ -31,7 +31,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--faults", type=Faults, choices=list(Faults), default=Faults.NONE, help="faults to inject (default: none)")
     add("--scale", type=cli.positive, default=1, metavar="N", help="run N times as many jobs, for N times as long")
     add("--upgrade-from", type=Path, metavar="FILE", help="start on this server, and upgrade to --batond with --faults=restarts")
-    add("--released", action="store_true", help="the SDKs of --sdk are the last release's, which infer Busy at a timeout")
+    add("--released", action="store_true", help="the SDKs of --sdk are the last release's, which follow older rules")
     return parser
 
 
@@ -95,7 +95,7 @@ def main() -> int:
     if options.upgrade_from and options.faults != Faults.RESTARTS:
         parser.error("--upgrade-from needs --faults=restarts")
     if options.released:
-        options.drivers = [dataclasses.replace(language, infers_busy=True) for language in options.drivers]
+        options.drivers = [dataclasses.replace(each, infers_busy=True, signals_children=False) for each in options.drivers]
     binaries = cli.find_binaries(parser, options.batond)
     logs = cli.create_log_directory(parser, options.logs, "workload-")
     try:

@@ -32,10 +32,14 @@ class Client:
     resumes: bool = False
     #: Its paths to the members, in a run with partitions or behind a buffering proxy.
     proxies: list[Proxy] = field(default_factory=list)
+    #: Its grace period, in seconds.
+    grace: float = 0
     #: The start of the outage or partition that it is in.
     cut_off_since: float | None = None
     delays: Delays = field(default_factory=Delays)
     is_closing: bool = False
+    #: Whether its `close` has returned.
+    is_closed: bool = False
     is_killed: bool = False
     #: The commands that run until the client is closed.
     loops: list[Command] = field(default_factory=list)

@@ -21,6 +21,8 @@ class Claim(enum.StrEnum):
     CANCELLATION = "A cancelled job ends, and its handler is signalled."
     HOLDS = "Without a crash, no hold is lost and no call fails."
     EXCLUSION = "Holders do not overlap, and their tokens grow."
+    CHILDREN = "Child work is signalled before the client gives its hold up or runs the callback again."
+    UNRELEASED = "close() signals an unreleased hold, and never hands it over."
     RELEASE = "A hold or a wait that has ended blocks no other client."
     TIMEOUT = "An acquisition returns within its timeout plus the allowance, and at once if it is cancelled."
     BUSY = "Busy means that another holder or waiter was in the way."

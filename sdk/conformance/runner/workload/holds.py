@@ -9,6 +9,7 @@ from ..cluster import DATA_PREFIX
 from ..driver import Command, Work
 from .acquisitions import await_acquisition, excuses
 from .app import IDLE_TICKS, TICK, App, Client
+from .children import Children
 from .claims import Claim, require
 from .suspension import ride_out
 from .values import TEXTS
@@ -33,9 +34,13 @@ class Holds:
     def __init__(self, app: App) -> None:
         self.puts: list[Put] = []
         self._app = app
+        self._children = Children(app)
         #: The number of writes in progress.
         self._writes = 0
         self._lock_loops: list[asyncio.Task[None]] = []
+
+    async def prepare(self) -> None:
+        await self._app.trial.api.call("/v1/history/keep", {"count": 100_000})
 
     def start(self, client: Client) -> None:
         app, name = self._app, client.driver.name
@@ -70,6 +75,7 @@ class Holds:
         """Runs the block of a lock command, if it starts, and waits for the end of the command."""
         await await_acquisition(client, command)
         for work in command.works:
+            self._children.add(client, work)
             await (self._evict(client, work, rng) if rng.random() < 0.15 else self._use(client, work, inner, rng))
             work.finish()
         await command.done()
@@ -111,7 +117,7 @@ class Holds:
         await self._app.until(f"the shutdown of {client.driver.name}", lambda: client.is_closing)
         for work in command.works:
             # Outlasts the shard handlers and the leader's callback.
-            await asyncio.sleep(6 * TICK)
+            await asyncio.sleep(4 * TICK)
             await self._app.confirm(work)
             work.finish()
         self._app.judge_result(client, await _done(command))
@@ -139,6 +145,7 @@ class Holds:
                 await client.driver.wait(f"a term of {command}", lambda: command.works[terms:] or command.result)  # noqa: B023
                 for work in command.works[terms:]:
                     terms += 1
+                    self._children.add(client, work)
                     await asyncio.sleep(rng.uniform(0, 0.5))
                     # A close signals the leader.
                     if await work.is_safe():

@@ -12,6 +12,7 @@ from . import faults
 from .acquisitions import Probes
 from .app import App, Client
 from .busy import BusyJudge
+from .children import hold_bare_until_closed
 from .claims import Claim, require
 from .holds import Holds
 from .jobs import Jobs, result_key
@@ -48,6 +49,7 @@ class Run:
     async def _phases(self) -> None:
         app, jobs = self._app, self._jobs
         await jobs.prepare()
+        await self._holds.prepare()
         await self._probes.prepare()
         # All start at once, and join in a fixed order.
         for client in await asyncio.gather(*map(self._start_client, self._languages)):
@@ -89,7 +91,7 @@ class Run:
         trial, settings = self._app.trial, self._app.settings
         rng = settings.random(f"client {language.name} {len(self._app.clients)}")
         env = {"BATON_ENDPOINT_ORDER": "random"}
-        if not settings.is_strict and (grace := rng.choice(_GRACE_PERIODS)):
+        if grace := 0 if settings.is_strict else rng.choice(_GRACE_PERIODS):
             env["BATON_SESSION_GRACE"] = f"{grace}s"
         is_buffered = settings.faults == Faults.CRASHES and not language.grpc and rng.random() < _BUFFERED_SHARE
         has_proxies = is_buffered or settings.faults == Faults.OUTAGES
@@ -102,7 +104,7 @@ class Run:
         trial.log(f"{driver.name} has the settings {env}")
         if is_buffered:
             trial.log(f"fault: {driver.name} is behind a buffering proxy")
-        return Client(language, driver, rng.random() < 0.8, proxies)
+        return Client(language, driver, rng.random() < 0.8, proxies, grace)
 
     def _join(self, client: Client) -> None:
         self._app.clients.append(client)
@@ -117,6 +119,9 @@ class Run:
         await asyncio.sleep(rng.uniform(0, app.settings.seconds))
         await app.until("an open client", lambda: app.open_clients)
         client = rng.choice(app.open_clients)
+        # A bare hold can leave the session to expire, which a strict run would not excuse.
+        if not app.settings.is_strict:
+            self._hold_bare(client)
         pushes = app.spawn(self._jobs.push_simple(client, QUEUES * 3))
         await asyncio.sleep(rng.uniform(0, 0.03))
         if not client.is_closing:
@@ -127,6 +132,7 @@ class Run:
         async def close() -> None:
             command = client.driver.send("close")
             await command.done()
+            client.is_closed = True
             self._app.judge_result(client, command)
             for loop in client.loops:
                 await loop.done()
@@ -136,11 +142,20 @@ class Run:
         client.is_closing = True
         return self._app.spawn(close())
 
-    async def _close_inside_block(self, client: Client) -> None:
-        """An idle client has nothing else that would delay its shutdown."""
+    def _hold_bare(self, client: Client) -> asyncio.Event:
+        """Gives a client that is about to close a bare hold, if its SDK keeps one. The event is set when the acquisition ends."""
         is_ready = asyncio.Event()
-        self._app.spawn(self._holds.hold_until_closed(client, is_ready), client)
-        await is_ready.wait()
+        if client.language.signals_children:
+            self._app.spawn(hold_bare_until_closed(self._app, client, is_ready), client)
+        else:
+            is_ready.set()
+        return is_ready
+
+    async def _close_under_work(self, client: Client) -> None:
+        """An idle client has nothing else that would delay its shutdown."""
+        has_bare_hold, has_block = self._hold_bare(client), asyncio.Event()
+        self._app.spawn(self._holds.hold_until_closed(client, has_block), client)
+        await asyncio.gather(has_bare_hold.wait(), has_block.wait())
         await self._close(client)
 
     async def _kill(self, client: Client) -> None:
@@ -166,7 +181,7 @@ class Run:
         await self._busy.judge()
         history = await self._watches.history()
         await self._watches.judge(history)
-        await asyncio.gather(*map(self._close_inside_block, self._app.open_clients))
+        await asyncio.gather(*map(self._close_under_work, self._app.open_clients))
         judge_puts(self._holds.puts, history)
         results = Counter((change.key, change.value) for change in history)
         for job in self._jobs.all.values():

@@ -7,9 +7,9 @@ from collections.abc import Sequence
 
 from ...cluster import DATA_PREFIX
 from ...driver import Command, Work
-from ...history import Span
 from ...waiting import now
 from ..app import TICK, App, Client
+from ..children import require_replaced
 from .oracle import OUTAGE_ERRORS, judge_call, judge_incarnation, judge_term
 from .plan import Routine, Step, Timeouts
 
@@ -41,12 +41,16 @@ class Role:
 
     async def lead(self) -> None:
         works = self._start_loop("lead", name=self.name, value=self.client.driver.name)
-        previous: Span | None = None
+        previous: Work | None = None
         while True:
             work = await works.get()
             if previous and previous.token != work.token and all(work.started < at for at in self._restores):
-                judge_term(previous, work.span, self._timeouts.grace, has_expired=await self._has_expired(previous))
-            previous = work.span
+                # The runner renews every session, but a stalled machine can make it too late.
+                has_expired = await self._app.trial.end_of(previous.span) == "EXPIRED"
+                judge_term(previous.span, work.span, self._timeouts.grace, has_expired=has_expired)
+            if previous and self.client.language.signals_children:
+                await require_replaced(previous, work)
+            previous = work
             await self._perform(work)
 
     async def hold(self) -> None:
@@ -79,11 +83,6 @@ class Role:
         command.on_start = works.put_nowait
         self.client.loops.append(command)
         return works
-
-    async def _has_expired(self, term: Span) -> bool:
-        """The runner renews every session, but a stalled machine can make it too late."""
-        history = await self._app.trial.api.call("/v1/history", {"lock": term.resource, "newest_first": True})
-        return any(int(hold["fencing_token"]) == term.token and hold.get("end") == "EXPIRED" for hold in history.get("holds", []))
 
     async def _perform(self, work: Work) -> None:
         """Repeats the routine until the hold is lost or an error escapes."""
