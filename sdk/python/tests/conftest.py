@@ -6,6 +6,8 @@ import uuid
 import pytest
 from support import Proxy
 
+from baton.testing import _close_after_test
+
 
 @pytest.fixture(autouse=True)
 def clean_environment(monkeypatch):
@@ -30,8 +32,9 @@ def client(baton_client):
 @pytest.fixture
 def other(baton_server):
     """A second client, with a session of its own."""
-    with baton_server.client() as client:
-        yield client
+    client = baton_server.client()
+    yield client
+    _close_after_test(client)
 
 
 @pytest.fixture

@@ -22,9 +22,11 @@ from support import (
     shorten_ttl,
 )
 from test_batches import BATCH, add_to, serve
+from test_visibility import granting
 
 import baton
 from baton._core import hedge, timing
+from baton._core.session import Session
 from baton._core.transport import Request
 from baton.testing import Server
 
@@ -47,6 +49,10 @@ def hang(request: Seen) -> None:
 
 def endpoint_of(client: baton.Client) -> str:
     return str(client._inner._engine().transport.route.member.endpoint)
+
+
+def session_of(client: baton.Client) -> Session:
+    return eventually(lambda: client.health(PATIENCE) and client._inner._engine()._session)
 
 
 def send(client: baton.Client, request: Request) -> Request:
@@ -213,6 +219,22 @@ def test_only_a_session_that_waits_for_nothing_postpones_its_first_hedge(
         background(client.lock(name).acquire)
         await_line(baton_server, name, 2)
         eventually(lambda: announced() == 50)
+
+
+@pytest.mark.parametrize(("ttl", "least", "most"), [(1, 0, 0), (3600, 2600, 2880)])
+def test_an_idle_renewal_is_hedged_shortly_before_the_deadline(ttl: int, least: int, most: int) -> None:
+    request = Request(RENEW, {})
+    with granting(1000 * ttl) as member, baton.Client(member.endpoint) as client:
+        session_of(client)._describe_renewal(request)
+    assert least <= request.first_hedge_delay <= most
+
+
+@pytest.mark.parametrize(("took", "delay"), [(1, 20), (1000, 3600)])
+def test_a_slow_renewal_delays_the_stream_by_at_most_one_ttl(took: int, delay: int) -> None:
+    with granting(3_600_000) as member, baton.Client(member.endpoint) as client:
+        session = session_of(client)
+        session._renewal_time = took
+        assert session._reopen_delay() == delay
 
 
 def test_large_body_lengthens_the_hedge_delay(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -19,7 +19,7 @@ BAD_GATEWAY = reply(b"", 502)
 
 @pytest.fixture
 def client(proxy: Proxy) -> Iterator[baton.Client]:
-    with baton.Client(proxy.endpoint, ttl=600, command_timeout=3600) as client:
+    with baton.Client(proxy.endpoint, ttl=600, command_timeout=3600, close_timeout=0) as client:
         yield client
 
 

@@ -216,12 +216,13 @@ def test_undelivered_release_is_retried_in_the_background(baton_server, proxy, n
         await_line(baton_server, name, 0)
 
 
-def test_close_frees_the_locks_and_fails_holders_and_waiters(baton_server, client, name):
+def test_close_fails_holders_and_waiters_and_frees_only_the_waiters(baton_server, name):
+    client = baton_server.client(ttl=600, close_timeout=0)
     held = acquired(client, name)
     waiter = background(acquired, client, name)
-    await_line(baton_server, name, 2)
+    holder, _ = await_line(baton_server, name, 2)
     client.close()
-    assert line(baton_server, name) == []
+    assert line(baton_server, name) == [holder]
     assert isinstance(waiter.exception(PATIENCE), baton.Closed)
     assert held.lost.is_set()
     with pytest.raises(baton.Lost):
@@ -239,7 +240,7 @@ def test_watch_follows_a_renewal_after_a_failover(baton_server, proxy, name):
             assert second.requests[0].path == "/v1/session/renew"
 
 
-def test_name_warning_is_logged_when_its_text_changes(proxy, other, name, caplog):
+def test_name_warning_is_logged_once_for_each_text(proxy, other, name, caplog):
     def watch(request):
         eventually(lambda: proxy.seen("/v1/session/acquire"))
         statuses = [{"state": "WAITING", "warning": text} for text in ("a", "a", "b", "", "b")] + [{"state": "LOST"}]
@@ -248,4 +249,4 @@ def test_name_warning_is_logged_when_its_text_changes(proxy, other, name, caplog
     proxy.once("/v1/session/watch", watch)
     with other.lock(name), baton.Client(proxy.endpoint) as client, pytest.raises(baton.Lost):
         client.lock(name).acquire()
-    assert caplog.messages == ["a", "b", "b"]
+    assert caplog.messages == ["a", "b"]

@@ -53,6 +53,8 @@ class Session:
         self._waiters = 0
         # Includes `open`.
         self._renewals = 1
+        # The duration of the latest renewal's successful attempt.
+        self._renewal_time = 0.0
         self._renewed, self._waiter_added = Signal(), Signal()
         self._cursor = ""
         self.command_timeout = config.command_timeout
@@ -161,6 +163,7 @@ class Session:
             self.period = Period()
             log.info("the cluster has confirmed the suspended session %s", self)
         self._renewals += 1
+        self._renewal_time = now() - request.sent
         self._renewed._pulse()
         self._apply(response, is_renewal=True)
         self._cursor = response.get("cursor", "")
@@ -367,7 +370,8 @@ class Session:
         # The hedges of a whole fleet would be a storm of handshakes, so only a client that waits for something is in a
         # hurry to leave a hung member.
         is_waiting = self._waiters or self.polls or self._transport.calls["poll"]
-        request.first_hedge_delay = 0 if is_waiting else (self._deadline - now()) * entropy.uniform(0.45, 0.65)
+        reserve = max(self._ttl, 10) * entropy.uniform(0.10, 0.15)
+        request.first_hedge_delay = 0 if is_waiting else max(self._deadline - now() - reserve, 0)
         request.session_deadline = self._deadline
 
     async def _watch(self) -> None:
@@ -396,10 +400,19 @@ class Session:
                             error,
                         )
                     await self.ended.wait(_BLOCKED_STREAM_DELAY * entropy.uniform(1, 2))
-            # The clients of a failed member reconnect one by one, with their renewals, unless they are waiting.
-            if not self._waiters:
-                await wait_any(math.inf, self._renewed, self._waiter_added, self.ended)
+            await self._await_turn_to_reopen()
             await self.ended.wait(backoff(failures) + entropy.uniform(0, REOPEN_JITTER))
+
+    async def _await_turn_to_reopen(self) -> None:
+        """Makes the clients of a failed member reconnect one by one, after their renewals, unless a hold is waiting."""
+        if not self._waiters:
+            await wait_any(math.inf, self._renewed, self._waiter_added, self.ended)
+        if not self._waiters:
+            await wait_any(now() + self._reopen_delay(), self._waiter_added, self.ended)
+
+    def _reopen_delay(self) -> float:
+        """A slow renewal shows that the member is still busy with handshakes."""
+        return min(20 * self._renewal_time, self._ttl)
 
     def _apply(self, message: Json, *, is_renewal: bool = False) -> bool:
         """Applies the changes that the stream or a renewal reports."""
