@@ -10,6 +10,7 @@ import {
   name as nameOf,
   Postpone,
   shardOf,
+  type Candidate,
   type Hold,
   type Job,
   type LockOptions,
@@ -28,6 +29,7 @@ interface Command {
   worker: string;
   address: string;
   count: number;
+  limit?: number;
   work: number;
   target: number;
   prefix: string;
@@ -80,6 +82,7 @@ class Unprintable extends Error {
 }
 
 const works: Work[] = [];
+const candidates = new Map<number, Candidate>();
 const cancellers = new Map<number, AbortController>();
 
 function emit(event: object): void {
@@ -121,6 +124,25 @@ function watchSignal({ subject: { signal }, report }: Work): void {
   else signal.addEventListener("abort", () => report("signal"));
 }
 
+/** Runs the work's actions until one ends it. */
+async function perform(work: Work): Promise<void> {
+  for (;;) {
+    const action = work.actions.shift();
+    if (!action) await new Promise<void>((resolve) => (work.wake = resolve));
+    else if (await action()) return;
+  }
+}
+
+/** Returns a candidate's listener, each of whose calls waits for a `finish`. */
+function listener(command: Command): (isLeader: boolean, term: Hold) => Promise<void> {
+  let latest: Work;
+  return (isLeader, term) => {
+    if (isLeader) latest = start(command, term);
+    else latest.report("stopped");
+    return perform(latest);
+  };
+}
+
 async function runWork(command: Command, subject: Work["subject"]): Promise<void> {
   const work = start(command, subject);
   if (!command.blind || subject.signal.aborted) watchSignal(work);
@@ -128,11 +150,7 @@ async function runWork(command: Command, subject: Work["subject"]): Promise<void
   const onLost = (): void => work.report("lost");
   lost?.addEventListener("abort", onLost);
   try {
-    for (;;) {
-      const action = work.actions.shift();
-      if (!action) await new Promise<void>((resolve) => (work.wake = resolve));
-      else if (await action()) return;
-    }
+    await perform(work);
   } finally {
     lost?.removeEventListener("abort", onLost);
   }
@@ -169,8 +187,10 @@ async function execute(client: Client, command: Command, signal: AbortSignal): P
     case "lock": {
       const mode = command.shared ? "shared" : "exclusive";
       const timeout = command.try ? 0 : command.timeout_ms;
-      const options = { signal, mode, timeout, backgroundRelease: command.background_release } as const;
-      await client.locks.request(name, options, (lock) => runWork(command, lock));
+      const options = { signal, timeout, backgroundRelease: command.background_release };
+      const callback = (held: Hold): Promise<void> => runWork(command, held);
+      if (command.limit) await client.semaphore(name, { limit: command.limit }).request(options, callback);
+      else await client.locks.request(name, { ...options, mode }, callback);
       break;
     }
     case "acquire": {
@@ -198,6 +218,8 @@ async function execute(client: Client, command: Command, signal: AbortSignal): P
       if (command.stall_ms) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, command.stall_ms);
       workOf(command).subject.check();
       break;
+    case "step":
+      return { signalled: workOf(command).subject.signal.aborted };
     case "put":
       await hold().put(command.key, command.value).catch(remember);
       break;
@@ -215,6 +237,14 @@ async function execute(client: Client, command: Command, signal: AbortSignal): P
     case "lead":
       await client.election(name).run(command.value, (leadership) => runWork(command, leadership), { signal });
       break;
+    case "candidate":
+      candidates.set(id, client.election(name).candidate(command.value, { onChange: listener(command) }));
+      break;
+    case "leader": {
+      const candidate = candidates.get(command.target);
+      const leader = await candidate?.leader();
+      return { leads: candidate?.isLeader, token: leader?.token.toString(), value: leader?.value };
+    }
     case "observe":
       for await (const leader of client.election(name).observe({ signal })) {
         emit({ id, event: "leader", token: leader?.token.toString(), value: leader?.value });

@@ -23,6 +23,8 @@ export interface Request {
   outlastsOutage?: boolean;
   maxHold?: number | undefined;
   backgroundRelease?: boolean | undefined;
+  /** Called whenever the cluster has accepted the request. */
+  onQueued?: () => void;
 }
 
 /** Acquires a resource. Whatever it throws, its waiter is released in the background. */
@@ -131,6 +133,7 @@ class Acquisition {
     let { period } = session;
     const status = await this.#ask(grant, period);
     this.#endTurn();
+    this.request.onQueued?.();
     let decided = race(grant.decided.promise, signals, deadline.due - now());
     if (status.state === "WAITING") {
       deadline.outlastsOutage = true;

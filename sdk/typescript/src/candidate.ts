@@ -2,74 +2,70 @@
 
 import { AsyncLocalStorage } from "node:async_hooks";
 
-import { foreground, race, sleep, TIMED_OUT } from "./async.js";
+import { foreground, onAbort, race, sleep, TIMED_OUT } from "./async.js";
+import { Campaign } from "./campaign.js";
 import { now } from "./clock.js";
 import { WAIT_RULES, type Core, type WaitOptions } from "./core.js";
 import { ALLOWANCE } from "./deadline.js";
-import { Busy, Closed, messageOf, type Lost } from "./errors.js";
-import { describe, type Grant } from "./grant.js";
-import type { Leadership, RunOptions } from "./leadership.js";
+import { Busy, Closed, messageOf } from "./errors.js";
+import { describe, type Grant, type Resource } from "./grant.js";
+import { readLeader, toLeader, type Leader, type Leadership, type RunOptions } from "./leadership.js";
+import type { Run } from "./run.js";
 import { outsideInnermost } from "./tenure.js";
 import * as validate from "./validate.js";
+import { int64 } from "./wire.js";
 
 /** A refused handover restores a term without an election, so a waiter polls during a handover. */
 const HANDOVER_POLL_INTERVAL = 25;
 
-/** The term whose listener call started the caller. */
-const announced = new AsyncLocalStorage<Grant>();
+/** The call of a listener that has started the caller. */
+const announced = new AsyncLocalStorage<{ grant: Grant; isPending: boolean }>();
 
 export interface CandidateOptions extends RunOptions {
   /**
-   * Called when a term begins or ends. An error that it throws is logged. The candidate releases a term only after the call for its end
-   * has settled, and `Client.close` waits for that call up to the close timeout. Called from the listener or from work that it started,
-   * `resign` and both `close` methods resolve at once. A suspension ends a term, and the next one can have the same token.
+   * Called with the term when it begins, and again after its signal has aborted. Each call waits until the previous one has settled, and
+   * so do the release and `Client.close`. An error at the start ends the term, and one at the end is only logged. Called from the
+   * listener or from work that it started, `resign` and both `close` methods resolve at once. A suspension ends a term, and the next
+   * one can have the same token.
    */
-  onChange?: ((isLeader: boolean) => unknown) | undefined;
+  onChange?: ((isLeader: boolean, term: Leadership) => unknown) | undefined;
 }
 
-/** @internal Calls `serve` for each term, until `stop` aborts. */
-export type Campaign = (serve: (leadership: Leadership, grant: Grant) => Promise<void>, stop: AbortSignal) => Promise<unknown>;
-
-/** A campaign that continues after each term until it is closed. It keeps the process alive. */
+/** A campaign that continues after each term and each error until it is closed. It keeps the process alive. */
 export class Candidate implements AsyncDisposable {
   readonly #core: Core;
-  readonly #election: string;
-  readonly #notify: (isLeader: boolean, grant: Grant) => Promise<void>;
+  readonly #resource: Resource;
+  readonly #onChange: CandidateOptions["onChange"];
+  readonly #campaign: Campaign;
   readonly #stopping = new AbortController();
   /** Aborts with the error that ended the campaign. */
   readonly #ended = new AbortController();
   readonly #done: Promise<void>;
-  #term: { leadership: Leadership; grant: Grant } | undefined;
-  /** The current or last term, which may be suspended. */
-  #latest: { grant: Grant; resign: () => Promise<void> } | undefined;
+  /** The current or last term. */
+  #term: { leadership: Leadership; grant: Grant; run: Run } | undefined;
   #elected: PromiseWithResolvers<void> = Promise.withResolvers();
 
   /** @internal */
-  constructor(core: Core, election: string, campaign: Campaign, onChange: CandidateOptions["onChange"]) {
-    const [{ warn }, description] = [core.settings, describe({ kind: "election", name: election })];
+  constructor(core: Core, resource: Resource, options: CandidateOptions) {
     this.#core = core;
-    this.#election = election;
-    this.#notify = async (isLeader, grant) => {
-      try {
-        // The listener's work is not nested in the term.
-        await announced.run(grant, () => outsideInnermost(() => onChange?.(isLeader)));
-      } catch (error) {
-        warn(`${description}: onChange failed: ${messageOf(error)}`);
-      }
-    };
-    this.#done = campaign((leadership, grant) => this.#serve(leadership, grant), this.#stopping.signal).then(
-      () => this.#ended.abort(new Closed("the candidate is closed")),
-      (error: unknown) => {
-        warn(`${description}: the candidate has stopped: ${messageOf(error)}`);
-        this.#ended.abort(error);
-      },
-    );
+    this.#resource = resource;
+    this.#onChange = options.onChange;
+    this.#campaign = new Campaign(core, resource, options, this.#stopping.signal);
+    this.#done = this.#campaign
+      .lead((leadership, grant) => this.#serve(leadership, grant))
+      .then(
+        () => this.#ended.abort(new Closed("the candidate is closed")),
+        (error: unknown) => {
+          this.#warn("the candidate has stopped", error);
+          this.#ended.abort(error);
+        },
+      );
   }
 
   /** The current term, or null while the candidate does not lead. Reads the clock. */
   get leadership(): Leadership | null {
     const term = this.#term;
-    return term && !term.grant.loss() ? term.leadership : null;
+    return term && !term.grant.loss() && !term.run.isEnded ? term.leadership : null;
   }
 
   /** Whether the candidate leads. Reads the clock and does no IO. */
@@ -77,9 +73,22 @@ export class Candidate implements AsyncDisposable {
     return this.leadership !== null;
   }
 
+  /** Returns the leader, which is this candidate exactly while `isLeader` is true. Otherwise asks the cluster. */
+  async leader(): Promise<Leader | null> {
+    const { sessions, settings } = this.#core;
+    const place = this.isLeader ? undefined : await readLeader(this.#core, this.#resource.name);
+    const grant = this.#term?.grant;
+    if (grant && this.isLeader) return { value: grant.value, token: grant.token, label: settings.label };
+    // The cluster knows of a term before the candidate does, and for longer.
+    const leader = toLeader(place);
+    const isOwnRequest = int64(place?.session) === sessions.id && leader?.value === this.#resource.fields.value;
+    return isOwnRequest || leader?.token === grant?.token ? null : leader;
+  }
+
   /**
-   * Returns the current or next term. Rejects with the error that ended the campaign, or after the
-   * timeout: with `Busy`, or with `Unavailable` if the cluster does not respond within 1 s.
+   * Returns the current or next term. Rejects with the error that ended the campaign, or with which
+   * the cluster is refusing it, such as `Denied`. After the timeout, rejects with `Busy`, or with
+   * `Unavailable` if the cluster does not respond within 1 s. Neither a refusal nor a timeout ends the campaign.
    */
   async waitForLeadership(options: WaitOptions = {}): Promise<Leadership> {
     validate.options(options, WAIT_RULES);
@@ -88,19 +97,19 @@ export class Candidate implements AsyncDisposable {
     for (let hasResponded = false; ;) {
       const { leadership } = this;
       if (leadership) return leadership;
-      if (hasResponded) throw new Busy(`${describe({ kind: "election", name: this.#election })} is busy after ${timeout} ms`);
-      const wait = Math.min(deadline - now(), this.#term ? HANDOVER_POLL_INTERVAL : Infinity);
-      const outcome = await foreground(race(this.#elected.promise, [signal, this.#ended.signal], wait));
+      if (hasResponded) throw new Busy(`${describe(this.#resource)} is busy after ${timeout} ms`);
+      const wait = Math.min(deadline - now(), this.#term?.run.isEnded === false ? HANDOVER_POLL_INTERVAL : Infinity);
+      const outcome = await foreground(race(this.#elected.promise, [signal, this.#ended.signal, this.#campaign.refused], wait));
       if (outcome !== TIMED_OUT || now() < deadline) continue;
       // Only the cluster can tell another leader from an outage.
-      await this.#core.transport.call("/v1/line", { election: this.#election }, { timeout: ALLOWANCE, signals: [signal] });
+      await this.#core.transport.call("/v1/line", { election: this.#resource.name }, { timeout: ALLOWANCE, signals: [signal] });
       hasResponded = true;
     }
   }
 
   /** Ends the current or suspended term, if any. The candidate then campaigns again. */
   async resign(): Promise<void> {
-    const resigned = this.#latest?.resign();
+    const resigned = this.#campaign.resign();
     if (!this.#isInListener()) await resigned;
   }
 
@@ -116,34 +125,43 @@ export class Candidate implements AsyncDisposable {
 
   /** Whether the end of the term may be waiting for the caller. */
   #isInListener(): boolean {
-    return this.#latest?.grant.isRunning === true && announced.getStore() === this.#latest.grant;
+    return this.#term?.grant.isRunning === true && announced.getStore()?.grant === this.#term.grant;
   }
 
+  /** The leader's callback. Throws the error of the listener's first call. */
   async #serve(leadership: Leadership, grant: Grant): Promise<void> {
-    const [ended, resigning] = [new AbortController(), new AbortController()];
-    const resign = async (): Promise<void> => {
-      resigning.abort();
-      grant.forgoResumption();
-      await sleep(Infinity, [ended.signal]);
-      await leadership.resign().catch(() => undefined);
+    const [{ run, session }, { signal }] = [grant, leadership];
+    const stopped: PromiseWithResolvers<void> = Promise.withResolvers();
+    // The first signal ends the run, so that the application cannot resume it.
+    onAbort([signal], () => run.end());
+    run.awaitListeners = async () => {
+      const call = announced.getStore();
+      if (call?.grant !== grant || !call.isPending) await foreground(race(stopped.promise, [], session.stopMargin));
     };
-    grant.onRelease = () => ended.abort();
-    this.#latest = { grant, resign };
-    for (; ; await leadership.resume()) {
-      const { signal } = leadership;
-      this.#term = { leadership, grant };
-      this.#elected.resolve();
-      this.#elected = Promise.withResolvers();
-      void this.#notify(true, grant);
-      await sleep(Infinity, [signal, ended.signal, resigning.signal]);
-      this.#term = undefined;
-      await this.#notify(false, grant);
-      // The server may still count the term as held, and the leader's work needs the margin to stop.
-      const code = grant.loss()?.code;
-      if (code === "RENEWAL_FAILED" || code === "SUSPENDED" || code === "TIME_LIMIT") {
-        await sleep(grant.session.stopMargin, [ended.signal]);
-      }
-      if (resigning.signal.aborted || (signal.reason as Lost | undefined)?.code !== "SUSPENDED") return;
+    this.#term = { leadership, grant, run };
+    this.#elected.resolve();
+    this.#elected = Promise.withResolvers();
+    try {
+      await this.#notify(true, leadership, grant);
+      await sleep(Infinity, [signal]);
+    } finally {
+      run.end();
+      await this.#notify(false, leadership, grant).catch((error: unknown) => this.#warn("onChange failed", error));
+      stopped.resolve();
     }
+  }
+
+  async #notify(isLeader: boolean, leadership: Leadership, grant: Grant): Promise<void> {
+    const [call, onChange] = [{ grant, isPending: true }, this.#onChange];
+    try {
+      // The listener's work is not nested in the term.
+      await announced.run(call, () => outsideInnermost(() => onChange?.(isLeader, leadership)));
+    } finally {
+      call.isPending = false;
+    }
+  }
+
+  #warn(problem: string, error: unknown): void {
+    this.#core.settings.warn(`${describe(this.#resource)}: ${problem}: ${messageOf(error)}`);
   }
 }

@@ -3,6 +3,7 @@
 import { now, Stopwatch } from "./clock.js";
 import { Effects } from "./effects.js";
 import { Lost } from "./errors.js";
+import { Run } from "./run.js";
 import type { Session, TrackedClaim } from "./session.js";
 import { Tenure } from "./tenure.js";
 import { show } from "./validate.js";
@@ -23,7 +24,7 @@ export class Claim extends Tenure<Session> implements TrackedClaim {
   readonly effects = new Effects();
   /** Set when the handler is told to stop: on a loss, or after the grace period of a stopping worker. */
   dismissal: { error: Lost; at: number } | undefined;
-  #stop: AbortController | undefined;
+  readonly #run = new Run(() => this.#ended());
   #timeLimit: { age: Stopwatch; ms: number; slack: number; error: () => Lost } | undefined;
 
   constructor(
@@ -41,13 +42,9 @@ export class Claim extends Tenure<Session> implements TrackedClaim {
     return `job ${this.id} of queue ${show(this.queue)}`;
   }
 
-  /** Aborts with the dismissal. Created on first use, because a signal is expensive and many handlers ignore it. */
+  /** Aborts with the dismissal, or when the attempt is over. */
   get signal(): AbortSignal {
-    if (!this.#stop) {
-      this.#stop = new AbortController();
-      if (this.dismissal) this.#stop.abort(this.dismissal.error);
-    }
-    return this.#stop.signal;
+    return this.#run.signal;
   }
 
   /** The fields that identify the claim in a request. */
@@ -78,13 +75,14 @@ export class Claim extends Tenure<Session> implements TrackedClaim {
   /** Asks the handler to give up. The claim stays valid, so the handler may still finish the job. */
   dismiss(error: Lost): void {
     this.dismissal ??= { error, at: now() };
-    this.#stop?.abort(error);
+    this.#run.stop(error);
   }
 
   /** Records that the attempt is over, and returns the loss if there was one. */
   finish(): Lost | undefined {
     this.#timeLimit = undefined;
     this.end();
+    this.#run.end();
     return this.refresh();
   }
 

@@ -3,7 +3,7 @@
 import { foreground, keepAlive, race, type Cleanup } from "./async.js";
 import { CallOrder } from "./call-order.js";
 import { now } from "./clock.js";
-import { Closed, type BatonError } from "./errors.js";
+import { Closed, Lost, type BatonError } from "./errors.js";
 import { JoinOrder } from "./join-order.js";
 import { Sessions } from "./session.js";
 import type { Settings } from "./settings.js";
@@ -42,9 +42,10 @@ export class Core {
   readonly sessions: Sessions;
   readonly joinOrder = new JoinOrder();
   readonly callOrder: CallOrder;
-  /** Each returns an error while a worker is unhealthy. */
+  /** Each returns an error while some background work is unhealthy. */
   readonly healthChecks = new Set<() => BatonError | undefined>();
   readonly #closing = new AbortController();
+  readonly #runsOver = new AbortController();
   readonly #closed: PromiseWithResolvers<void> = Promise.withResolvers();
   readonly #tasks = new Set<Task>();
   /** The tenures whose callbacks or handlers are in progress. */
@@ -61,6 +62,11 @@ export class Core {
   /** Aborts with `Closed` when `close` is called. The client stays usable until its work has ended. */
   get closing(): AbortSignal {
     return this.#closing.signal;
+  }
+
+  /** Aborts with `Closed` when `close` no longer waits for callbacks and handlers. */
+  get runsOver(): AbortSignal {
+    return this.#runsOver.signal;
   }
 
   /** Makes `close` wait for a worker or candidate, which must stop when `closing` aborts. */
@@ -94,27 +100,30 @@ export class Core {
     return tenures.some((tenure) => this.#running.has(tenure));
   }
 
-  close(): Promise<void> {
+  /** Only a test fixture may set `freesBareHolds`, because it knows that they are not in use. */
+  close({ freesBareHolds = false } = {}): Promise<void> {
     if (!this.closing.aborted) {
       this.#closing.abort(new Closed("the client is closed"));
-      void foreground(this.#close()).finally(this.#closed.resolve);
+      void foreground(this.#close(freesBareHolds)).finally(this.#closed.resolve);
     }
     // Running work would wait for itself.
     return this.isRunning(startedBy()) ? Promise.resolve() : this.#closed.promise;
   }
 
-  async #close(): Promise<void> {
+  async #close(freesBareHolds: boolean): Promise<void> {
     const began = now();
-    while (this.#tasks.size + this.#running.size > 0) {
-      const timeout = Math.max(this.settings.closeTimeout, ...[...this.#tasks].map((task) => task.stopTimeout()));
-      if (now() >= began + timeout) break;
-      await race((this.#progress = Promise.withResolvers()).promise, [], began + timeout - now());
+    const timeLeft = (): number =>
+      began + Math.max(this.settings.closeTimeout, ...[...this.#tasks].map((task) => task.stopTimeout())) - now();
+    while (this.#tasks.size + this.#running.size > 0 && timeLeft() > 0) {
+      await race((this.#progress = Promise.withResolvers()).promise, [], timeLeft());
     }
-    if (this.#running.size > 0) {
-      const names = new Set([...this.#running].map((tenure) => tenure.description));
-      this.settings.warn(`close() timed out, so the session is left to expire; still running: ${[...names].join(", ")}`);
-    }
-    await this.sessions.close((tenure) => this.isRunning([tenure, ...tenure.acquiredIn]));
+    this.#runsOver.abort(this.closing.reason);
+    // Bare holds come last, because the runs may have relied on them.
+    const bare = freesBareHolds ? [] : this.sessions.bareHolds;
+    for (const hold of bare) hold.dismiss(new Lost("RELEASED", `the client is closing (${hold.description})`));
+    await Promise.all(bare.map((hold) => race(hold.whenReleased(), [], Math.min(hold.session.stopMargin, timeLeft()))));
+    const inUse = new Set([...this.#running, ...bare]);
+    await this.sessions.close((tenure) => inUse.has(tenure));
     this.transport.close();
     for (const task of this.#tasks) task.letExit();
   }

@@ -1,17 +1,13 @@
-import { acquire } from "./acquire.js";
-import { isAborted, onAbort, sleep, type Signals } from "./async.js";
-import { Candidate, type Campaign, type CandidateOptions } from "./candidate.js";
+import { Campaign } from "./campaign.js";
+import { Candidate, type CandidateOptions } from "./candidate.js";
 import type { Core, SignalOptions } from "./core.js";
-import { isOutage, isPermanent, Lost, messageOf } from "./errors.js";
-import type { Grant, Resource } from "./grant.js";
+import type { Resource } from "./grant.js";
 import { acquireHold, HOLD_RULES, runUnder } from "./hold.js";
 import { askToRelease, status, type LockStatus } from "./inspection.js";
-import { Leadership, type CampaignOptions, type RunOptions } from "./leadership.js";
-import { RETRY_PAUSE } from "./session.js";
-import { enclosing, Tenure } from "./tenure.js";
+import { Leadership, readLeader, toLeader, type CampaignOptions, type Leader, type RunOptions } from "./leadership.js";
 import * as validate from "./validate.js";
 import { Feed, type View } from "./view.js";
-import { int64, type Place } from "./wire.js";
+import type { Place } from "./wire.js";
 
 const RUN_RULES = {
   signal: HOLD_RULES.signal,
@@ -19,19 +15,6 @@ const RUN_RULES = {
   backgroundRelease: HOLD_RULES.backgroundRelease,
   priority: validate.priority,
 };
-
-/** Waits after an outage error. A callback may fail again at once, such as on another cluster. */
-const pause = (signals: Signals): Promise<void> => sleep(200 * (1 + Math.random()), signals);
-
-/** The leader of an election. */
-export interface Leader {
-  /** The value that the leader proclaims. */
-  value: string;
-  /** A later leader has a higher token. */
-  token: bigint;
-  /** Label of the leader's session. */
-  label: string;
-}
 
 /** @inline */
 type Callback<T> = (leadership: Leadership) => T | PromiseLike<T>;
@@ -67,7 +50,8 @@ export class Election {
    * Runs `callback` whenever this client leads, and normally settles like the callback.
    * If the callback settles after a loss or a suspension, or throws an outage error such as
    * `Unavailable`, even a wrapped one, it runs again: in the same term if `sessionGrace` is set and
-   * the cluster confirms the term, and otherwise after a new campaign.
+   * the cluster confirms the term, and otherwise after a new campaign. Each run has its own leadership,
+   * whose signal aborts when the run ends. After a failure, the term lasts for one more stop margin.
    *
    * Aborting `signal` or closing the client aborts the leadership's signal, waits for the callback,
    * resigns and resolves with undefined. Rejects with `Lost` if an enclosing hold is lost.
@@ -77,16 +61,15 @@ export class Election {
     validate.callable(callback, "callback");
     validate.options(options, RUN_RULES);
     this.#core.closing.throwIfAborted();
-    return this.#core.track(() => this.#run(value, (leadership) => callback(leadership), options));
+    return new Campaign(this.#core, this.#resource(value, options), options).lead((leadership) => callback(leadership));
   }
 
-  /** Starts a background candidate, which campaigns again after each loss, resignation and handover. */
+  /** Starts a background candidate, which campaigns again after each loss, resignation, handover and error. */
   candidate(value: string, options: CandidateOptions = {}): Candidate {
     validate.text(value, "value");
     validate.options(options, { ...RUN_RULES, onChange: validate.callable });
     this.#core.closing.throwIfAborted();
-    const campaign: Campaign = (serve, stop) => this.#core.track(() => this.#run(value, serve, { ...options }, stop));
-    return new Candidate(this.#core, this.name, campaign, options.onChange);
+    return new Candidate(this.#core, this.#resource(value, options), options);
   }
 
   /** Returns the leader as the holder, and the other candidates in order of succession. */
@@ -101,8 +84,7 @@ export class Election {
 
   /** Returns the current leader, or null if there is none. */
   async leader(): Promise<Leader | null> {
-    const { places } = await this.#core.transport.call<{ places?: Place[] }>("/v1/line", { election: this.name });
-    return toLeader(places?.find((place) => place.holds && !place.foreign_key));
+    return toLeader(await readLeader(this.#core, this.name));
   }
 
   /**
@@ -118,74 +100,6 @@ export class Election {
   #resource(value: string, { priority }: RunOptions): Resource {
     return { kind: "election", name: this.name, fields: { value, priority } };
   }
-
-  /** With `until`, campaigns again even after a term that ended normally. */
-  async #run<T>(
-    value: string,
-    lead: (leadership: Leadership, grant: Grant) => T | PromiseLike<T>,
-    options: RunOptions,
-    until?: AbortSignal,
-  ): Promise<T | undefined> {
-    const { maxHold, backgroundRelease } = options;
-    const stopSignals = [options.signal, this.#core.closing, until];
-    const outer = enclosing();
-    const signals = [...stopSignals, ...Tenure.lossSignals(outer)];
-    const outerLoss = Tenure.trackLoss(outer);
-    const warn = (problem: string, error: unknown): void =>
-      this.#core.settings.warn(`election ${validate.show(this.name)}: ${problem}: ${messageOf(error)}`);
-    const serve = async (term: Leadership, grant: Grant): Promise<T> => {
-      for (; ; await term.resume()) {
-        try {
-          const result = await lead(term, grant);
-          if (grant.phase() !== "suspended") return result;
-        } catch (error) {
-          const isInDoubt = grant.phase() === "held" && grant.session.grace > 0 && isOutage(error);
-          if (!isInDoubt && grant.phase() !== "suspended") throw error;
-          warn("confirming the term", error);
-          if (isInDoubt) await pause([term.signal]).then(() => grant.confirm(this.#core));
-          if (grant.isEnded) throw error;
-        }
-      }
-    };
-    while (!isAborted(signals)) {
-      let grant: Grant;
-      try {
-        grant = await acquire(this.#core, this.#resource(value, options), {
-          timeout: Infinity,
-          signals,
-          outlastsOutage: true,
-          maxHold,
-          backgroundRelease,
-        });
-      } catch (error) {
-        if (isAborted(signals)) break;
-        if (isPermanent(error)) throw error;
-        warn("cannot campaign, retrying", error);
-        await sleep(RETRY_PAUSE, signals);
-        continue;
-      }
-      const stopping = new Lost("RELEASED", "the candidate is stopping");
-      const unsubscribe = onAbort(stopSignals, () => grant.dismiss(stopping));
-      try {
-        const result = await runUnder(this.#core, grant, new Leadership(this.#core, grant), (term) => serve(term, grant));
-        if (!until) return result;
-      } catch (error) {
-        // Work that is told to stop fails in many ways, so any error after a loss is only logged.
-        if (!grant.wasLost && !isOutage(error)) throw error;
-        if (error !== stopping && !(error instanceof Error && error.cause === stopping)) warn("the term has ended", error);
-        if (!grant.wasLost) await pause(signals);
-      } finally {
-        unsubscribe();
-      }
-    }
-    const loss = outerLoss();
-    if (loss) throw loss;
-    return undefined;
-  }
-}
-
-function toLeader(place: Place | undefined): Leader | null {
-  return place ? { value: place.value ?? "", token: int64(place.fencing_token), label: place.label ?? "" } : null;
 }
 
 async function* leaders(responses: AsyncIterable<{ leader?: Place; revision?: string }>): AsyncGenerator<Leader | null, void> {

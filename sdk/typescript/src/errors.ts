@@ -165,6 +165,13 @@ export function isPermanent(error: unknown): error is BatonError {
   return [Invalid, Denied, Unsupported, Closed].some((Class) => error instanceof Class);
 }
 
+/** Whether the error of a call can be the result of an outage. */
+export function isTransient(error: unknown): boolean {
+  return (
+    error instanceof BatonError && [Lost, Unavailable, OutcomeUnknown, BatonError].some((Class) => error.constructor === Class)
+  );
+}
+
 /** Whether an error, its cause or a member of its group reports an outage. Never throws. */
 export function isOutage(thrown: unknown): boolean {
   const found = new Set([thrown]);

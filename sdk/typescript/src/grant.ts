@@ -5,6 +5,7 @@ import type { CallOptions } from "./call.js";
 import type { Core } from "./core.js";
 import { Conflict, Lost, mayHaveApplied, messageOf } from "./errors.js";
 import { observe, type Completion, type Operation } from "./hooks.js";
+import { Run } from "./run.js";
 import { RECOVERY, type Session, type TrackedHold } from "./session.js";
 import type { Settings } from "./settings.js";
 import { Tenure } from "./tenure.js";
@@ -19,7 +20,12 @@ export interface Resource {
   kind: "lock" | "election" | "semaphore" | "service" | "group" | "shard_group";
   name: string;
   /** Other fields of `AcquireRequest`. */
-  fields: { instance?: object | undefined; also?: readonly string[] | undefined; [field: string]: unknown };
+  fields: {
+    instance?: object | undefined;
+    also?: readonly string[] | undefined;
+    value?: string | undefined;
+    [field: string]: unknown;
+  };
 }
 
 /** A hold in one session, from its request to its release. */
@@ -27,10 +33,14 @@ export class Grant extends Tenure<Session> implements TrackedHold {
   readonly id: bigint;
   /** Aborts with a loss, a suspension or a dismissal. Replaced when the hold resumes. */
   lost = new AbortController();
+  /** The latest run of the application's work. Only a leader's callback has several. */
+  run = this.#newRun();
   readonly releaseRequested = new AbortController();
   token = 0n;
   /** Base64, as on the wire. */
   key = "";
+  /** The value that other clients see. */
+  value: string;
   isDraining = false;
   /** Set when the hold goes to the application. Until then, a suspension does not signal it. */
   isGranted = false;
@@ -42,8 +52,6 @@ export class Grant extends Tenure<Session> implements TrackedHold {
   readonly decided = Promise.withResolvers<Error | undefined>();
   /** Called when an operator drains the registered instance. */
   onDrain: (() => void) | undefined;
-  /** Called when the release begins. */
-  onRelease: (() => void) | undefined;
   /** Set if the hold's callback has thrown. */
   failure: { error: unknown } | undefined;
   #lost: Lost | undefined;
@@ -56,7 +64,8 @@ export class Grant extends Tenure<Session> implements TrackedHold {
   #mayResume = true;
   #released: Promise<Lost | undefined> | undefined;
   #letExit: Cleanup | undefined;
-  #warning: string | undefined;
+  #isReleasing = false;
+  #releasing: PromiseWithResolvers<void> | undefined;
 
   /** `terms` has the fields of `AcquireRequest` that are not the resource's. A shard has none. */
   constructor(
@@ -65,6 +74,7 @@ export class Grant extends Tenure<Session> implements TrackedHold {
     private readonly terms?: object,
   ) {
     super(session);
+    this.value = resource.fields.value ?? "";
     this.id = session.addHold(this, terms !== undefined);
   }
 
@@ -74,6 +84,19 @@ export class Grant extends Tenure<Session> implements TrackedHold {
 
   get wasLost(): boolean {
     return this.#lost !== undefined;
+  }
+
+  get isBare(): boolean {
+    return this.isGranted && hasWaitQueue(this.resource) && !this.isRunning;
+  }
+
+  /** Starts another run under a confirmed hold. The handles of earlier runs stay invalid. */
+  beginRun(): void {
+    this.run = this.#newRun();
+  }
+
+  whenReleased(): Promise<void> {
+    return this.#isReleasing ? Promise.resolve() : (this.#releasing ??= Promise.withResolvers()).promise;
   }
 
   /** Sends the hold's `Acquire`, with the releases that are in its way. A retry also commits through Raft, so it sees a forced release. */
@@ -100,6 +123,7 @@ export class Grant extends Tenure<Session> implements TrackedHold {
   }
 
   update(status: HoldStatus): void {
+    if (status.warning) this.session.warnings.log(this.description, status.warning);
     if (this.isEnded) return;
     if (status.state === "LOST") {
       const loss = toLost(status.lost);
@@ -109,10 +133,6 @@ export class Grant extends Tenure<Session> implements TrackedHold {
       return;
     }
     if (this.#lost) return;
-    if (status.state === "WAITING" && status.warning !== this.#warning) {
-      this.#warning = status.warning;
-      if (status.warning) this.session.warn(`${this.description}: ${status.warning}`);
-    }
     if (status.release_requested) this.releaseRequested.abort(status.release_requested.reason ?? "");
     if (status.state === "HELD") {
       this.token = int64(status.fencing_token);
@@ -154,7 +174,7 @@ export class Grant extends Tenure<Session> implements TrackedHold {
     const complete = this.#complete;
     this.#complete = undefined;
     this.#letExit?.();
-    this.beginSuspension(error, () => this.lost.abort(error));
+    this.beginSuspension(error, () => this.#signal(error));
     complete?.("lost", error);
   }
 
@@ -190,6 +210,7 @@ export class Grant extends Tenure<Session> implements TrackedHold {
     this.#gracePeriod = undefined;
     this.endSuspension();
     this.lost = new AbortController();
+    this.run.resume();
     this.#letExit = keepAlive();
     this.begin(core, undefined);
   }
@@ -223,7 +244,7 @@ export class Grant extends Tenure<Session> implements TrackedHold {
     this.#letExit?.();
     this.#gracePeriod?.over.abort(error);
     this.decided.resolve(error);
-    this.lost.abort(error);
+    this.#signal(error);
   }
 
   loss(): Lost | undefined {
@@ -237,7 +258,7 @@ export class Grant extends Tenure<Session> implements TrackedHold {
     if (loss) throw loss;
   }
 
-  /** Releases the hold, and returns its loss if it was lost at any time. Never rejects. */
+  /** Ends the run, releases the hold, and returns its loss if it was lost at any time. Never rejects. */
   release(timeout: number): Promise<Lost | undefined> {
     if (this.#released) return this.#released.then(() => undefined);
     this.forgoResumption();
@@ -245,8 +266,10 @@ export class Grant extends Tenure<Session> implements TrackedHold {
     this.#letExit?.();
     this.#cancelEviction?.();
     this.#gracePeriod?.cancel();
-    this.onRelease?.();
-    return (this.#released = this.session.releaseHold(this.id, queuesOf(this.resource), timeout).then((lost) => {
+    // A listener of the signal may release the hold too.
+    this.#released = Promise.resolve(undefined);
+    this.run.end();
+    return (this.#released = this.#beginRelease(timeout).then((lost) => {
       const reported = this.#surrender ? undefined : lost;
       if (this.#lost) this.#complete?.("cancelled", this.#lost);
       else if (reported) this.#complete?.("lost", reported);
@@ -271,16 +294,31 @@ export class Grant extends Tenure<Session> implements TrackedHold {
     }
   }
 
+  #newRun(): Run {
+    return new Run(() => new Lost("RELEASED", `${this.description} was released, or its callback has ended`));
+  }
+
+  #signal(error: Lost): void {
+    this.lost.abort(error);
+    this.run.stop(error);
+  }
+
+  #beginRelease(timeout: number): Promise<Lost | undefined> {
+    this.#isReleasing = true;
+    this.#releasing?.resolve();
+    return this.session.releaseHold(this.id, queuesOf(this.resource), timeout);
+  }
+
   /** Releases a hold that has stayed suspended, which a confirmed session would keep forever. */
   #lapse(): void {
     this.lose(new Lost("RENEWAL_FAILED", `${this.description} was not resumed within the grace period`));
-    void this.session.releaseHold(this.id, queuesOf(this.resource), 0);
+    void this.#beginRelease(0);
   }
 
   /** The work may be hung, so the release does not wait for it. The tenure does not end, so nested work keeps failing. */
   #exceed(maxHold: number): void {
     const message = `${this.description} exceeded its maximum hold time of ${maxHold} ms`;
-    this.#cancelEviction = after(this.session.stopMargin, () => void this.session.releaseHold(this.id, queuesOf(this.resource), 0));
+    this.#cancelEviction = after(this.session.stopMargin, () => void this.#beginRelease(0));
     this.lose(new Lost("TIME_LIMIT", message));
     this.session.warn(`${message}, and is released within ${this.session.stopMargin} ms`);
   }

@@ -7,6 +7,7 @@ import { runEffect } from "./effect.js";
 import { Invalid, Lost } from "./errors.js";
 import { describe, Grant, type Resource } from "./grant.js";
 import { keyField, putFields } from "./kv.js";
+import type { Run } from "./run.js";
 import { enclosing, Tenure } from "./tenure.js";
 import * as validate from "./validate.js";
 import type { Value } from "./values.js";
@@ -34,7 +35,7 @@ export type Write = { put: string; value: Value } | { delete: string };
 
 type FencedResponse = Response & { responses?: { response_range?: { kvs?: { create_revision?: string }[] } }[] };
 
-/** An acquired lock, leadership or set of permits. */
+/** An acquired lock, leadership or set of permits. The hold of a callback ends when that callback has settled. */
 export class Hold implements AsyncDisposable {
   /** Name of the lock, election or semaphore. */
   readonly name: string;
@@ -44,19 +45,24 @@ export class Hold implements AsyncDisposable {
   readonly releaseRequested: AbortSignal;
   readonly #core: Core;
   readonly #grant: Grant;
+  readonly #run: Run;
 
   /** @internal */
   constructor(core: Core, grant: Grant) {
     this.#core = core;
     this.#grant = grant;
+    this.#run = grant.run;
     this.name = grant.resource.name;
     this.token = grant.token;
     this.releaseRequested = grant.releaseRequested.signal;
   }
 
-  /** Aborts with `Lost` when the hold is lost or suspended, but not with a release. `resume` replaces it. */
+  /**
+   * Aborts with `Lost` when work under the hold must stop: at a loss, a suspension, a release or the end of the callback, and when
+   * `Client.close` finds the hold unreleased. `resume` replaces it.
+   */
   get signal(): AbortSignal {
-    return this.#grant.lost.signal;
+    return this.#run.signal;
   }
 
   /**
@@ -64,12 +70,13 @@ export class Hold implements AsyncDisposable {
    * of the enclosing holds and jobs.
    */
   get timeLeft(): number {
-    return this.#grant.timeLeft;
+    return this.#run.isEnded ? 0 : this.#grant.timeLeft;
   }
 
   /** Throws `Lost` unless the hold is still safe. Reads the clock, so it also fails right after the event loop was blocked. */
   check(): void {
     this.#grant.check();
+    this.#run.check();
   }
 
   /**
@@ -79,7 +86,8 @@ export class Hold implements AsyncDisposable {
    * grace period has passed or the client is closing. A valid hold returns its signal at once.
    */
   async resume(): Promise<AbortSignal> {
-    await this.#grant.resume(this.#core);
+    if (!this.#run.isEnded) await this.#grant.resume(this.#core);
+    this.check();
     return this.signal;
   }
 
@@ -135,15 +143,21 @@ export class Hold implements AsyncDisposable {
     validate.text(value, "value");
     this.check();
     await this.#core.transport.write("/v1/proclaim", { [this.#grant.resource.kind]: this.name, fencing_token: this.token, value });
+    this.#grant.value = value;
   }
 
   /**
-   * Releases the hold, and then rejects with `Lost` if it was lost at any time or is suspended. Waits
-   * for the cluster for `commandTimeout`, or for 1 s after a loss or a cancellation, and then retries
-   * in the background. Does not wait with `backgroundRelease`. Further calls do nothing.
+   * Aborts `signal`, releases the hold, and then rejects with `Lost` if it was lost at any time or is
+   * suspended. Waits for the cluster for `commandTimeout`, or for 1 s after a loss or a cancellation, and
+   * then retries in the background. Does not wait with `backgroundRelease`. Further calls do nothing.
    */
   async release(): Promise<void> {
-    const grant = this.#grant;
+    const [grant, run] = [this.#grant, this.#run];
+    if (run !== grant.run) return;
+    if (run.awaitListeners) {
+      run.end();
+      await run.awaitListeners();
+    }
     const isCancelled = grant.wasLost || grant.cancellation?.aborted;
     const timeout = isCancelled ? ALLOWANCE : this.#core.settings.commandTimeout;
     const loss = await grant.release(grant.releasesInBackground ? 0 : timeout);
@@ -186,7 +200,7 @@ export async function acquireHold(
 ): Promise<Grant> {
   const callers = enclosing();
   const outer = form === "nested" ? callers : [];
-  const signals = [options.signal, ...Tenure.lossSignals(outer), core.isRunning(callers) ? undefined : core.closing];
+  const signals = [options.signal, ...Tenure.lossSignals(outer), core.isRunning(callers) ? core.runsOver : core.closing];
   const grant = await acquire(core, resource, {
     timeout: options.timeout ?? Infinity,
     began,
@@ -196,7 +210,6 @@ export async function acquireHold(
     backgroundRelease: options.backgroundRelease,
   });
   grant.cancellation = options.signal;
-  if (form === "bare") grant.acquiredIn = callers;
   return grant;
 }
 
@@ -214,7 +227,7 @@ export function runUnder<H extends Hold, T>(
   return core.perform(grant, async () => {
     let result: T;
     try {
-      hold.signal.throwIfAborted();
+      if (grant.run.reason) throw grant.run.reason;
       result = await callback(hold);
     } catch (error) {
       grant.failure = { error };

@@ -15,7 +15,7 @@ export type {
   Registration,
   Service,
 } from "./discovery.js";
-export type { Election, Leader } from "./election.js";
+export type { Election } from "./election.js";
 export {
   BatonError,
   Busy,
@@ -43,7 +43,7 @@ export type { Blocker, LockStatus, Participant } from "./inspection.js";
 export { JobFailed, Postpone, type Job, type JobFailedOptions, type JobInfo } from "./job.js";
 export { JobDead, type JobFailure, type JobFilter, type JobStatus } from "./job-status.js";
 export type { KeyValueStore, PutOptions, WatchOptions } from "./kv.js";
-export type { CampaignOptions, Leadership, RunOptions } from "./leadership.js";
+export type { CampaignOptions, Leader, Leadership, RunOptions } from "./leadership.js";
 export type { LockOptions, Lock, LockInfo, LockManager, LockMode, LockSnapshot } from "./locks.js";
 export type { Membership } from "./membership.js";
 export { name } from "./name.js";

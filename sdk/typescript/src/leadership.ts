@@ -1,10 +1,21 @@
-// A term as the leader, and the options of a campaign for it.
+// A term as the leader, the options of a campaign for it, and the leader as other clients see it.
 
 import type { Core } from "./core.js";
 import type { Grant } from "./grant.js";
 import { Hold, type HoldOptions } from "./hold.js";
 import type { Participant } from "./inspection.js";
 import * as validate from "./validate.js";
+import { int64, type Place } from "./wire.js";
+
+/** The leader of an election. */
+export interface Leader {
+  /** The value that the leader proclaims. */
+  value: string;
+  /** A later leader has a higher token. */
+  token: bigint;
+  /** Label of the leader's session. */
+  label: string;
+}
 
 /** Options of a campaign for one term. */
 export interface CampaignOptions extends HoldOptions {
@@ -36,6 +47,7 @@ export class Leadership extends Hold {
     if (!isParticipant)
       validate.rule("a candidate's value, or a waiter from status()", (value) => typeof value === "string")(to, "successor");
     const successor = typeof to === "string" ? { value: to } : { session: to.session };
+    this.check();
     await this.#grant.surrender(this.#core, "/v1/hand-over", { election: this.name, ...successor });
     await this.release();
   }
@@ -44,4 +56,15 @@ export class Leadership extends Hold {
   resign(): Promise<void> {
     return this.release();
   }
+}
+
+/** @internal */
+export async function readLeader({ transport }: Core, election: string): Promise<Place | undefined> {
+  const { places } = await transport.call<{ places?: Place[] }>("/v1/line", { election });
+  return places?.find((place) => place.holds && !place.foreign_key);
+}
+
+/** @internal */
+export function toLeader(place: Place | undefined): Leader | null {
+  return place ? { value: place.value ?? "", token: int64(place.fencing_token), label: place.label ?? "" } : null;
 }

@@ -4,8 +4,9 @@ import { acquire } from "./acquire.js";
 import { isAborted, keepAlive, onAbort, sleep, type Cleanup } from "./async.js";
 import type { Core } from "./core.js";
 import { ALLOWANCE } from "./deadline.js";
-import { isPermanent, Lost, messageOf } from "./errors.js";
+import { Closed, isTransient, Lost, messageOf } from "./errors.js";
 import { describe, type Grant } from "./grant.js";
+import { Retries } from "./retries.js";
 import { RETRY_PAUSE } from "./session.js";
 
 /** A registration with a service or a group. It registers again after a session loss, and keeps the process alive. */
@@ -16,6 +17,7 @@ export class Membership implements AsyncDisposable {
   readonly #drainRequested = new AbortController();
   readonly #letExit: Cleanup = keepAlive();
   readonly #unsubscribe: Cleanup;
+  readonly #retries: Retries;
   #grant: Grant;
   /** Whether a failed update may have replaced `#grant`. */
   #mayBeReplacedBySelf = false;
@@ -26,6 +28,7 @@ export class Membership implements AsyncDisposable {
   constructor(core: Core, grant: Grant) {
     this.#core = core;
     this.#grant = grant;
+    this.#retries = new Retries(core, `the registration with ${grant.description}`);
     this.#unsubscribe = onAbort([core.transport.closed], (reason) => this.#end(reason));
     this.#adopt(grant);
   }
@@ -35,7 +38,7 @@ export class Membership implements AsyncDisposable {
     return this.#grant.token;
   }
 
-  /** Aborts when the registration ends for good: another one has replaced it, access was denied, or the client was closed. */
+  /** Aborts when the registration ends for good: another one has replaced it, or the client was closed. */
   get signal(): AbortSignal {
     return this.#ended.signal;
   }
@@ -94,6 +97,7 @@ export class Membership implements AsyncDisposable {
     const signals = [this.#released.signal, this.signal];
     this.#adopt(await acquire(this.#core, resource, { timeout: Infinity, signals, outlastsOutage }));
     this.#mayBeReplacedBySelf = false;
+    this.#retries.clear();
     await old.release(ALLOWANCE);
   }
 
@@ -101,24 +105,30 @@ export class Membership implements AsyncDisposable {
     this.#grant = grant;
     grant.onDrain = () => this.#drainRequested.abort();
     if (grant.isDraining) grant.onDrain();
-    onAbort([grant.lost.signal], (loss) => void this.#change(() => this.#restore(grant, loss as Lost)));
+    onAbort([grant.lost.signal], (loss) => void this.#restore(grant, loss as Lost));
   }
 
+  /** Registers again after a loss. Each attempt is a change of its own, so that an update does not wait out a refusal. */
   async #restore(lost: Grant, loss: Lost): Promise<void> {
     const signals = [this.#released.signal, this.signal];
-    if (lost !== this.#grant) return;
-    if (loss.code === "REPLACED" && !this.#mayBeReplacedBySelf) this.#end(loss);
-    await lost.release(ALLOWANCE);
-    while (lost === this.#grant && !isAborted(signals)) {
+    const attempt = async (): Promise<void> => {
+      if (lost !== this.#grant) return;
+      if (loss.code === "REPLACED" && !this.#mayBeReplacedBySelf) this.#end(loss);
+      await lost.release(ALLOWANCE);
+      if (!isAborted(signals)) await this.#register({}, true);
+    };
+    do {
       try {
-        await this.#register({}, true);
+        await this.#change(attempt);
       } catch (error) {
-        if (isPermanent(error)) this.#end(error);
-        else if (!isAborted(signals))
-          this.#core.settings.warn(`cannot register with ${describe(lost.resource)}: ${messageOf(error)}`);
-        await sleep(RETRY_PAUSE, signals);
+        if (error instanceof Closed) this.#end(error);
+        if (isAborted(signals)) break;
+        this.#core.settings.warn(`cannot register with ${describe(lost.resource)}: ${messageOf(error)}`);
+        if (!isTransient(error)) this.#retries.fail(error);
+        await sleep(isTransient(error) ? RETRY_PAUSE : this.#retries.delay, signals);
       }
-    }
+    } while (lost === this.#grant && !isAborted(signals));
+    if (isAborted(signals)) this.#retries.clear();
   }
 
   #end(reason: unknown): void {

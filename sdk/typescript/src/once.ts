@@ -55,6 +55,8 @@ export class Once {
       hold.check();
       if (stored) return stored;
       const returned = (await task(hold)) ?? "";
+      // Completing the task releases its lock.
+      grant.run.end();
       const complete = (data: string) => grant.surrender(this.#core, "/v1/once/complete", { once: this.name, data });
       let data: string;
       try {

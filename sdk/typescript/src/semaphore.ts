@@ -5,7 +5,7 @@ import { askToRelease, status, type LockStatus } from "./inspection.js";
 import * as validate from "./validate.js";
 
 export interface SemaphoreOptions {
-  /** Total number of permits. Applies only if the semaphore has no limit yet; see `setLimit`. Default: 1. */
+  /** Total number of permits. If the semaphore has another limit, that one applies and a warning is logged; see `setLimit`. Default: 1. */
   limit?: number | undefined;
 }
 
@@ -23,7 +23,7 @@ type Callback<T> = (hold: Hold) => T | PromiseLike<T>;
 export class Semaphore {
   readonly name: string;
   readonly #core: Core;
-  readonly #limit: number | undefined;
+  #limit: number | undefined;
 
   /** @internal */
   constructor(core: Core, name: string, options: SemaphoreOptions) {
@@ -53,6 +53,8 @@ export class Semaphore {
   async setLimit(limit: number): Promise<void> {
     validate.integer(1)(limit, "limit");
     await this.#core.transport.write("/v1/semaphore/limit", { semaphore: this.name, limit });
+    // Otherwise the next acquisition would warn of a different limit.
+    this.#limit = limit;
   }
 
   /**

@@ -12,6 +12,7 @@ import type { Settings } from "./settings.js";
 import { Standby } from "./standby.js";
 import type { Tenure } from "./tenure.js";
 import { KEEPALIVE_INTERVAL, REOPEN_JITTER, type Transport } from "./transport.js";
+import { Warnings } from "./warnings.js";
 import { int64, type HoldStatus, type Renewal, type SessionUpdate } from "./wire.js";
 
 /** Timers stop while the system is suspended, so the deadline is checked at least this often. */
@@ -31,9 +32,13 @@ export const RECOVERY = { timeout: Infinity, isRecovery: true, isBackground: tru
 export const OPEN_PATH = "/v1/session/open";
 export const RENEW_PATH = "/v1/session/renew";
 
-export interface TrackedHold extends Tenure {
+export interface TrackedHold extends Tenure<Session> {
+  /** Whether the application has the hold outside a callback, and releases it itself. */
+  readonly isBare: boolean;
   update(status: HoldStatus): void;
   suspend(error: Lost): void;
+  /** Resolves when the release begins, also that after the maximum hold time or the grace period. */
+  whenReleased(): Promise<void>;
 }
 
 export interface TrackedClaim extends Tenure {
@@ -54,10 +59,12 @@ interface Owner {
   onClosed: () => void;
   /** Aborts when the client closes its sessions. */
   closing: AbortSignal;
+  warnings: Warnings;
 }
 
 export class Session {
   readonly warn: Settings["warn"];
+  readonly warnings: Warnings;
   /** Time between the deadline and the earliest expiry on the server. */
   readonly stopMargin: number;
   /** The grace period, or 0 if the session is never suspended. */
@@ -114,6 +121,7 @@ export class Session {
     this.#hexId = id.toString(16);
     this.#transport = transport;
     this.warn = settings.warn;
+    this.warnings = owner.warnings;
     this.#info = settings.info;
     this.#ttl = lease.ttl;
     this.#incarnation = lease.incarnation;
@@ -142,6 +150,11 @@ export class Session {
   /** Resolves when the latest suspension ends. */
   get verdict(): Promise<void> {
     return this.#verdict.promise;
+  }
+
+  /** The holds whose release has not begun. */
+  get holds(): TrackedHold[] {
+    return [...this.#holds.values()];
   }
 
   /** Reads the clock. */
@@ -216,7 +229,7 @@ export class Session {
     this.#verdict.resolve();
     if (error.code === "RENEWAL_FAILED" && hasOnlyClaims) void this.#renewForHandlers();
     this.#owner.onChange();
-    for (const dependent of [...this.#holds.values(), ...this.#claims.values()]) dependent.lose(error);
+    for (const dependent of [...this.holds, ...this.#claims.values()]) dependent.lose(error);
     this.#closeIfUnused();
   }
 
@@ -309,10 +322,12 @@ export class Session {
   /** Closes the session, unless work still uses a hold or claim. In that case, releases only the other holds. Never rejects. */
   async closeExcept(isInUse: (tenure: Tenure) => boolean): Promise<void> {
     const timeout = Math.min(this.#ttl, 3 * HEDGE_DELAY_MAX);
-    if (![...this.#holds.values(), ...this.#claims.values()].some(isInUse)) {
+    const names = new Set([...this.holds, ...this.#claims.values()].filter(isInUse).map((tenure) => tenure.description));
+    if (names.size === 0) {
       await race(this.#close(), [], timeout);
       return;
     }
+    this.warn(`close() leaves the session to expire, because it is still in use: ${[...names].join(", ")}`);
     for (const [id, hold] of this.#holds) if (id > 0 && !isInUse(hold)) this.releases.add(id, []);
     await Promise.all(this.releases.oldest(Infinity).map((id) => this.releases.wait(id, [], timeout)));
   }
@@ -344,7 +359,7 @@ export class Session {
     this.#verdict = Promise.withResolvers();
     this.#endPeriod(error);
     this.#owner.onChange();
-    for (const hold of [...this.#holds.values()]) hold.suspend(error);
+    for (const hold of this.holds) hold.suspend(error);
     for (const claim of [...this.#claims.values()]) claim.lose(error);
     this.warn(`${error.message}; its holds are suspended`);
   }
@@ -561,6 +576,7 @@ export class Session {
 export class Sessions {
   readonly #transport: Transport;
   readonly #settings: Settings;
+  readonly #warnings: Warnings;
   readonly #closed = new AbortController();
   /** A session outlives the call that opens it. In that call's context, every loss listener would count as part of its callback. */
   readonly #context = new AsyncResource("BatonSession");
@@ -574,6 +590,7 @@ export class Sessions {
   constructor(transport: Transport, settings: Settings) {
     this.#transport = transport;
     this.#settings = settings;
+    this.#warnings = new Warnings(settings.warn);
     for (const hook of settings.hooks) this.subscribe((state) => hook.onState?.(state));
   }
 
@@ -588,6 +605,11 @@ export class Sessions {
 
   get id(): bigint | undefined {
     return this.#current?.isLost() === false ? this.#current.id : undefined;
+  }
+
+  /** The bare holds whose release has not begun, including lost ones. */
+  get bareHolds(): TrackedHold[] {
+    return [...this.#unclosed].flatMap((session) => session.holds.filter((hold) => hold.isBare));
   }
 
   subscribe(listener: (state: SessionState) => unknown): Cleanup {
@@ -666,6 +688,7 @@ export class Sessions {
       onChange: () => this.updateState(),
       onClosed: () => this.#unclosed.delete(session),
       closing: this.#closed.signal,
+      warnings: this.#warnings,
     };
     const session = new Session(int64(id), { sent, safeMs, ttl, incarnation }, this.#transport, this.#settings, owner);
     this.#unclosed.add(session);

@@ -20,8 +20,6 @@ export abstract class Tenure<S extends Lifetime = Lifetime> {
   readonly isHandler: boolean = false;
   /** Whether the tenure's callback or handler is in progress. */
   isRunning = false;
-  /** For a bare hold, the running work that acquired it. */
-  acquiredIn: readonly Tenure[] = [];
   #forfeited = new AbortController();
   #enclosing: readonly Tenure[] = [];
   #unsubscribe: Cleanup | undefined;
@@ -147,7 +145,7 @@ export abstract class Tenure<S extends Lifetime = Lifetime> {
     this.#isEnded = true;
     this.#unsubscribe?.();
     this.#limit?.cancel();
-    this.#enclosing = this.acquiredIn = [];
+    this.#enclosing = [];
   }
 
   #untilLimit(): number {

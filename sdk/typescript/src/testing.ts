@@ -127,9 +127,9 @@ export class TestServer implements AsyncDisposable {
     }
   }
 
-  /** Closes the clients, stops the server and removes its data. Idempotent. */
+  /** Closes the clients without waiting for holds from `acquire`, stops the server and removes its data. Idempotent. */
   async close(): Promise<void> {
-    await Promise.all(this.#clients.map((client) => client.close()));
+    await Promise.all(this.#clients.map((client) => client.closeAfterTest()));
     this.#child.kill();
     await foreground(this.#exited);
   }

@@ -8,10 +8,11 @@ import { backoff, HEDGE_DELAY_MAX, type CallOptions } from "./call.js";
 import type { Terms } from "./claim.js";
 import { now } from "./clock.js";
 import type { Core } from "./core.js";
-import { Busy, Invalid, isPermanent, Lost, messageOf, OutcomeUnknown, Unavailable } from "./errors.js";
+import { Busy, Closed, Invalid, isPermanent, isTransient, Lost, messageOf, OutcomeUnknown, Unavailable } from "./errors.js";
 import type { Job } from "./job.js";
 import { Outbox } from "./outbox.js";
 import { paced } from "./pacing.js";
+import { Retries } from "./retries.js";
 import { RETRY_PAUSE, type Session } from "./session.js";
 import { detached, enclosing, startedBy, Tenure } from "./tenure.js";
 import { onTermination } from "./termination.js";
@@ -93,7 +94,7 @@ interface NextResponse {
   policy?: { attempts?: number };
 }
 
-/** Processes the jobs of one or more queues until it is stopped. It survives outages and session loss, and keeps the process alive. */
+/** Processes the jobs of one or more queues until it is stopped. It retries after errors, and keeps the process alive. */
 export class Worker<T = unknown> implements AsyncDisposable {
   readonly #core: Core;
   readonly #host: Host;
@@ -110,7 +111,10 @@ export class Worker<T = unknown> implements AsyncDisposable {
   readonly #claims = new WeakSet<Tenure>();
   readonly #outbox = new Outbox<Attempt>();
   readonly #enclosing = enclosing();
+  readonly #retries: Retries;
   readonly #done: Promise<void>;
+  /** Whether a caller waits for the worker's end, and can therefore be told of a permanent error. */
+  #isAwaited = false;
   #grace: number;
   #slotFreed: PromiseWithResolvers<void> = Promise.withResolvers();
   /** The claim settings from the latest response. A worker of several queues refreshes them with each selection. */
@@ -162,6 +166,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
       report: (error, job, log) => this.#report(error, job as Job<T>, log),
     };
     this.#options = { ...options };
+    this.#retries = new Retries(core, `the worker of queue ${validate.show(routes[0]?.queue)}`);
     this.#grace = options.grace ?? (options.handleSignals ? DEFAULT_TERMINATION_GRACE : DEFAULT_GRACE);
     const stopTimeout = (): number => this.#grace + GIVE_UP_TIMEOUT;
     this.#done = core.track(() => detached(() => this.#run()), stopTimeout);
@@ -169,8 +174,12 @@ export class Worker<T = unknown> implements AsyncDisposable {
     this.#done.catch(() => undefined);
   }
 
-  /** Resolves when the worker has stopped. Rejects if it stopped because of `Denied`, `Invalid`, `Unsupported` or a lost enclosing hold. */
+  /**
+   * Resolves when the worker has stopped, and rejects if an enclosing hold is lost. Once this property has been read, `Denied`,
+   * `Invalid` and `Unsupported` also stop the worker and reject it. Until then the worker retries, and `Client.health` reports the error.
+   */
   get done(): Promise<void> {
+    this.#isAwaited = true;
     return this.#done;
   }
 
@@ -224,8 +233,9 @@ export class Worker<T = unknown> implements AsyncDisposable {
           if (error === this.#stopping.signal.reason) break;
           // The jobs of a lost session report the loss themselves.
           if (!(error instanceof Lost)) this.#report(error);
-          if (isPermanent(error)) throw error;
-          await this.#outbox.bypass(sleep(RETRY_PAUSE, signals));
+          if (error instanceof Closed || (this.#isAwaited && isPermanent(error))) throw error;
+          if (!isTransient(error)) this.#retries.fail(error);
+          await this.#outbox.bypass(sleep(isTransient(error) ? RETRY_PAUSE : this.#retries.delay, signals));
         }
       }
     } finally {
@@ -234,6 +244,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
       await Promise.all(this.#running.values());
       this.#isDone = true;
       this.#core.healthChecks.delete(checkHealth);
+      this.#retries.clear();
       restoreSignals?.();
       this.#graceTimers.forEach((cancel) => cancel());
     }
@@ -252,6 +263,11 @@ export class Worker<T = unknown> implements AsyncDisposable {
 
   get #concurrency(): number {
     return this.#options.concurrency ?? 1;
+  }
+
+  /** A retry does not wait for a job, so that `health` recovers with the cluster's response. */
+  get #pollWait(): number {
+    return this.#retries.isFailing ? 0 : POLL_WAIT;
   }
 
   /** The queue of a worker that has only one. */
@@ -273,7 +289,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
     else if (!only) await this.#selectAndClaim();
     else if (session && mayExchange && (this.#hasBacklog || this.#outbox.size > 0)) {
       await this.#dispatch(await session.trackPoll(this.#exchange(session, only, terms, this.#free)));
-    } else await this.#dispatch(await this.#outbox.bypass(this.#claim(only, BATCH_MAX, POLL_WAIT)));
+    } else await this.#dispatch(await this.#outbox.bypass(this.#claim(only, BATCH_MAX, this.#pollWait)));
   }
 
   #acknowledgeWithClaim(attempt: Attempt): Promise<boolean> {
@@ -309,12 +325,12 @@ export class Worker<T = unknown> implements AsyncDisposable {
 
   /** Waits until one of the queues has a job, and claims from that queue. */
   async #selectAndClaim(): Promise<void> {
-    const signals = [this.#stopping.signal];
-    const body = { queues: this.#weights, wait_ms: POLL_WAIT };
-    const options = { wait: POLL_WAIT, isPoll: true, timeout: Infinity, signals };
+    const [signals, wait] = [[this.#stopping.signal], this.#pollWait];
+    const body = { queues: this.#weights, wait_ms: wait };
+    const options = { wait, isPoll: wait > 0, timeout: Infinity, signals };
     const response = await this.#core.transport.call<NextResponse & { queue?: string }>("/v1/queue/select", body, options);
     const source = this.#sources.get(response.queue ?? "");
-    if (!source) return;
+    if (!source) return this.#retries.clear();
     this.#terms = this.#readTerms(response);
     // One selection must not fill all slots. The cap is the same for every queue, because the selection is already weighted.
     const claimed = await this.#claim(source, Math.ceil(this.#concurrency / 4), 0);
@@ -380,6 +396,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
 
   #readClaims(session: Session, source: Source, most: number, response: NextResponse): Attempt[] {
     const terms = (this.#terms = this.#readTerms(response));
+    this.#retries.clear();
     this.#session = session;
     this.#hasBacklog = response.jobs?.length === most;
     return response.jobs?.map((job) => new Attempt(this.#host, session, source, terms, job)) ?? [];

@@ -22,7 +22,7 @@ export function server(): Promise<TestServer> {
   return (shared ??= TestServer.start());
 }
 
-/** Returns a client of the shared server that is closed after the test. */
+/** Returns a client of the shared server that is closed after the test, which releases its holds. */
 export async function connect(t: TestContext, options: ClientOptions = {}): Promise<Client> {
   const client = new Client({
     endpoints: options.endpoints ?? (await server()).endpoint,
@@ -30,7 +30,7 @@ export async function connect(t: TestContext, options: ClientOptions = {}): Prom
     logger: quiet,
     ...options,
   });
-  t.after(() => client.close());
+  t.after(() => (client as unknown as { closeAfterTest(): Promise<void> }).closeAfterTest());
   return client;
 }
 
