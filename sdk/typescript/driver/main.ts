@@ -66,6 +66,8 @@ interface Work {
   /** Emits an event about the work. */
   report: (event: string) => void;
   actions: Action[];
+  /** Set once the callback has ended, which also aborts its signal. */
+  isOver?: boolean;
   wake?: () => void;
   /** The error of the last failed `put` or `nest`. */
   lastError?: unknown;
@@ -112,7 +114,10 @@ function describeJob({ id, bytes, attempt, lastError }: Job<unknown>): object {
 
 function start({ id, op }: Command, subject: Work["subject"]): Work {
   const number = works.length + 1;
-  const work = { subject, report: (event: string) => emit({ id, event, work: number }), actions: [] };
+  const report = (event: string): void => {
+    if (!work.isOver) emit({ id, event, work: number });
+  };
+  const work: Work = { subject, report, actions: [] };
   const job = "attempt" in subject ? describeJob(subject) : {};
   const shard = op === "shards" ? { shard: (subject as Shard).id } : {};
   emit({ id, event: "started", work: works.push(work), token: subject.token.toString(), ...job, ...shard });
@@ -146,14 +151,8 @@ function listener(command: Command): (isLeader: boolean, term: Hold) => Promise<
 async function runWork(command: Command, subject: Work["subject"]): Promise<void> {
   const work = start(command, subject);
   if (!command.blind || subject.signal.aborted) watchSignal(work);
-  const lost = command.op === "shards" ? (subject as Shard).lost : undefined;
-  const onLost = (): void => work.report("lost");
-  lost?.addEventListener("abort", onLost);
-  try {
-    await perform(work);
-  } finally {
-    lost?.removeEventListener("abort", onLost);
-  }
+  if (command.op === "shards") (subject as Shard).lost.addEventListener("abort", () => work.report("lost"));
+  await perform(work).finally(() => (work.isOver = true));
 }
 
 function addEffects(client: Client, job: Job<unknown>, command: Partial<Command>): void {

@@ -269,11 +269,11 @@ test("a waiter that an operator removes rejects with Lost", async (t) => {
   await waiting;
 });
 
-test("a release fails later checks, without aborting the signal", async (t) => {
+test("a release aborts the signal, and fails later checks", async (t) => {
   const lock = await (await connect(t)).locks.acquire(unique());
   await lock.release();
   assert.throws(() => lock.check(), Lost);
-  assert.equal(lock.signal.aborted, false);
+  assert.throws(() => lock.signal.throwIfAborted(), { name: "Lost", code: "RELEASED" });
 });
 
 test("a second release does not affect the successor", async (t) => {

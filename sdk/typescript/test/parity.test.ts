@@ -200,7 +200,7 @@ test("a refused handover keeps the term, and one in doubt loses it", async (t) =
   assert.ok(leadership.signal.reason instanceof Lost);
 });
 
-test("a handover elects the chosen candidate, and is no loss", async (t) => {
+test("a handover elects the chosen candidate, and ends the handle without an error", async (t) => {
   const name = unique();
   const enter = async (value: string, priority: number) => (await connect(t)).election(name).candidate(value, { priority });
   const election = (await connect(t)).election(name);
@@ -209,7 +209,7 @@ test("a handover elects the chosen candidate, and is no loss", async (t) => {
   const succession = async (): Promise<string> => (await election.status()).waiters.map(({ value }) => value).join();
   await until(async () => (await succession()) === "c,b");
   await leadership.handOver((await election.status()).waiters[1] ?? "");
-  assert.equal(leadership.signal.aborted, false);
+  assert.equal(leadership.signal.aborted, true);
   await (await chosen.waitForLeadership()).put(unique(), "fenced with the final token");
   await until(async () => (await succession()) === "c,a");
 });

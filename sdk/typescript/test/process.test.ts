@@ -36,6 +36,10 @@ test("an idle client with a session, a configuration and an unread watch lets th
 
 const KEEPERS = {
   "a held lock": `const it = await client.locks.acquire("${unique()}"); const end = () => it.release();`,
+  "a candidate that the cluster refuses": `
+    const it = new Client({ logger: { warn() {} } }).election("refused/").candidate("v");
+    await it.waitForLeadership().catch(() => {});
+    const end = () => it.close();`,
   "a worker": `const it = client.queue("${unique()}").work(() => {}); const end = () => it.stop();`,
   "a registration": `const it = await client.service("${unique()}").register("a:1"); const end = () => it.release();`,
   "a pending watch": `(async () => { for await (const _ of client.election("e").observe()); })(); const end = () => client.close();`,
@@ -83,6 +87,29 @@ test("a process that hangs with concurrent handlers still loses its jobs", async
   await until(async () => (await queue.stats()).claimed === 2);
   const redelivered = new Promise((resolve) => queue.work((job) => resolve(job.attempt)));
   assert.equal(await Promise.race([redelivered, hung]), 2);
+});
+
+test("close keeps the process alive while it waits for a bare hold", async () => {
+  const body = `
+    const closing = new Client({ ttl: 3_600_000 });
+    const lock = await closing.locks.acquire("${unique()}");
+    later(() => lock.release().catch((error) => console.log(error.name)));
+    await closing.close();`;
+  assert.equal(await program(body), "Lost");
+});
+
+test("the signal at the end of a run stops the SDK's own work without an unhandled rejection", async () => {
+  const body = `
+    import { once } from "node:events";
+    await client.locks.request("${unique()}", async ({ signal }) => {
+      client.queue("${unique()}").work(() => {}, { signal });
+      client.election("${unique()}").run("v", (term) => once(term.signal, "abort"), { signal });
+      await client.election("${unique()}").candidate("v", { signal }).waitForLeadership();
+      await client.kv.watch("${unique()}", { signal });
+      await client.election("e").observe({ signal }).next();
+    });
+    console.log(await client.once("${unique()}").run(({ signal }) => signal.aborted).then(({ value }) => value));`;
+  assert.equal(await program(body), "false");
 });
 
 test("an awaited lock keeps the process alive", async (t) => {

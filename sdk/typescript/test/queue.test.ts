@@ -358,6 +358,8 @@ test("close from a loss listener waits for the handlers, even if a worker opened
   const lock = await client.locks.acquire(unique());
   const closed = new Promise((resolve) => lock.signal.addEventListener("abort", () => resolve(client.close())));
   await (await server()).revoke(lock);
+  await aborted(lock.signal);
+  await assert.rejects(lock.release(), Lost);
   await closed;
   assert.equal((await queue.stats()).claimed, 0);
 });

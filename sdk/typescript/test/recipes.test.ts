@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { Busy, Invalid, Lost, type Instance, OutcomeUnknown, Unavailable } from "baton-client";
+import { Busy, Invalid, Lost, type Instance, type Leadership, OutcomeUnknown, Unavailable } from "baton-client";
 
-import { aborted, connect, expireSession, Gate, mock, post, server, unique, until } from "./support.js";
+import { aborted, connect, expireSession, Gate, mock, post, server, skipMargin, unique, until } from "./support.js";
 
 test("an observer sees a campaign, a proclamation and the resignation", async (t) => {
   const election = (await connect(t)).election(unique());
@@ -48,12 +48,14 @@ test("run rejects with the error of a callback that still leads", async (t) => {
 
 test("a leader whose callback ends with an outage campaigns again", async (t) => {
   const errors = [new Unavailable("down"), new OutcomeUnknown("down")];
-  const lead = (): string => {
+  const ttl = 3_600_000;
+  const lead = (term: Leadership): string => {
     const error = errors.pop();
-    if (error) throw error;
-    return "led";
+    if (!error) return "led";
+    skipMargin(term, ttl);
+    throw error;
   };
-  assert.equal(await (await connect(t)).election(unique()).run("a", lead), "led");
+  assert.equal(await (await connect(t, { ttl })).election(unique()).run("a", lead), "led");
 });
 
 test("close tells a leader to stop, and resigns only after its work has ended", async (t) => {

@@ -5,29 +5,43 @@ import { test, type TestContext } from "node:test";
 
 import { Lost, OutcomeUnknown, Unavailable, type Client, type ClientOptions, type Leadership } from "baton-client";
 
-import { aborted, connect, faulty, Gate, hang, passDeadline, server, unique, until, type Call, type Faulty } from "./support.js";
+import {
+  aborted,
+  connect,
+  faulty,
+  Gate,
+  hang,
+  passDeadline,
+  server,
+  skipMargin,
+  unique,
+  until,
+  type Call,
+  type Faulty,
+} from "./support.js";
 
 const [ACQUIRE, RENEW, WATCH] = ["/v1/session/acquire", "/v1/session/renew", "/v1/session/watch"];
 const TTL = 3_600_000;
 /** Limits the hedge delay of a renewal to 1 s. */
 const SHORT_TTL = 5000;
+const GRACEFUL = { ttl: TTL, sessionGrace: 10 * TTL };
 const down = new Unavailable("down");
 
 async function proxied(t: TestContext, options: ClientOptions = {}): Promise<[Client, Faulty]> {
   const proxy = await faulty(t);
-  const defaults = { endpoints: proxy.endpoint, ttl: TTL, sessionGrace: 10 * TTL };
-  return [await connect(t, { ...defaults, ...options }), proxy];
+  return [await connect(t, { endpoints: proxy.endpoint, ...GRACEFUL, ...options }), proxy];
 }
 
 function count({ calls }: Faulty, path: string): number {
   return calls.filter((call) => call.path === path).length;
 }
 
-/** Runs a leader whose first call runs `before` and throws `error`. Returns the number of terms. */
+/** Runs a leader with the long TTL, whose first call runs `before` and throws `error`. Returns the number of terms. */
 async function termsAfter(client: Client, error: unknown, before?: (term: Leadership) => unknown): Promise<number> {
   const tokens: bigint[] = [];
   await client.election(unique()).run("v", async (term) => {
     if (tokens.push(term.token) > 1) return;
+    skipMargin(term, TTL);
     await before?.(term);
     throw error;
   });
@@ -61,18 +75,28 @@ const OUTAGE_ERRORS = {
 
 for (const [name, error] of Object.entries(OUTAGE_ERRORS)) {
   test(`a leader keeps its token after ${name}`, async (t) => {
-    assert.equal(await termsAfter(await connect(t, { sessionGrace: TTL }), error), 1);
+    assert.equal(await termsAfter(await connect(t, GRACEFUL), error), 1);
   });
 }
 
 test("a leader without a grace period campaigns again after a wrapped outage error", async (t) => {
-  assert.equal(await termsAfter(await connect(t), new Error("failed", { cause: down })), 2);
+  assert.equal(await termsAfter(await connect(t, { ttl: TTL }), new Error("failed", { cause: down })), 2);
 });
 
-test("an outage error does not fire the leader's loss signal", async (t) => {
-  const signals = new Set<AbortSignal>();
-  const terms = await termsAfter(await connect(t, { sessionGrace: TTL }), down, (term) => signals.add(term.signal));
-  assert.deepEqual([terms, [...signals].map((signal) => signal.aborted)], [1, [false]]);
+test("a leader that runs again in its term has a new handle, which the earlier one cannot affect", async (t) => {
+  let first: Leadership | undefined;
+  await (await connect(t, GRACEFUL)).election(unique()).run("v", async (term) => {
+    if (!first) {
+      skipMargin((first = term), TTL);
+      throw down;
+    }
+    assert.deepEqual([first.token, first.signal.aborted, first.timeLeft], [term.token, true, 0]);
+    const calls = [first.resume(), first.put(unique(), ""), first.proclaim("w"), first.handOver("w")];
+    await Promise.all(calls.map((call) => assert.rejects(call, { name: "Lost", code: "RELEASED" })));
+    await first.resign();
+    await term.put(unique(), "");
+    assert.equal(term.signal.aborted, false);
+  });
 });
 
 test("a leader is confirmed before it runs again", async (t) => {
@@ -92,7 +116,8 @@ test("a leader that is suspended during its confirmation keeps its token", async
 
 test("a leader can be stopped during its confirmation", async (t) => {
   const [[client, proxy], stop, name] = [await proxied(t), new AbortController(), unique()];
-  const lead = (): never => {
+  const lead = (term: Leadership): never => {
+    skipMargin(term, TTL);
     proxy.faults.set(ACQUIRE, hang);
     throw down;
   };
@@ -105,7 +130,7 @@ test("a leader can be stopped during its confirmation", async (t) => {
 
 test("any other error of a valid term ends the campaign, even if its causes never end", async (t) => {
   const endless = (): Error => Object.defineProperty(new RangeError(), "cause", { get: endless });
-  await assert.rejects(termsAfter(await connect(t, { sessionGrace: TTL }), endless()), RangeError);
+  await assert.rejects(termsAfter(await connect(t, GRACEFUL), endless()), RangeError);
 });
 
 test("a late renewal ends a suspension", async (t) => {

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 
 import { Closed, Lost, Unavailable } from "baton-client";
+import { TestServer } from "baton-client/testing";
 
 import {
   aborted,
@@ -21,6 +22,7 @@ import {
 } from "./support.js";
 
 const TTL = 2000;
+const UNHURRIED = { ttl: 3_600_000, closeTimeout: 3_600_000 };
 const [ACQUIRE, RELEASE, RENEW, CLOSE, WATCH] = [
   "/v1/session/acquire",
   "/v1/session/release",
@@ -103,8 +105,11 @@ test("a waiter outlasts an outage that is longer than the TTL and the call timeo
   assert.equal(await waiting, "granted");
 });
 
-test("a waiter logs the server's warning whenever it changes", async (t) => {
-  const statuses = [...["a", "a", "b", undefined, "b"].map((warning) => ({ state: "WAITING", warning })), { state: "HELD" }];
+test("a client logs each of the server's warnings once, in any state", async (t) => {
+  const statuses = [
+    ...["a", "a", "b", undefined, "b"].map((warning) => ({ state: "WAITING", warning })),
+    { state: "HELD", warning: "c" },
+  ];
   const [log, joined] = [[] as string[], new Gate()];
   const fake = await member(t, (call) => {
     if (call.path === ACQUIRE) joined.open();
@@ -115,7 +120,7 @@ test("a waiter logs the server's warning whenever it changes", async (t) => {
   await (await connect(t, { endpoints: fake.endpoint, logger: { warn: (line) => log.push(line) } })).locks.acquire("orders");
   assert.deepEqual(
     log,
-    ["a", "b", "b"].map((warning) => `baton: lock "orders": ${warning}`),
+    ["a", "b", "c"].map((warning) => `baton: lock "orders": ${warning}`),
   );
 });
 
@@ -290,7 +295,7 @@ test("a leader that close has stopped can still take a nested lock", async (t) =
   assert.equal(nested, "granted");
 });
 
-test("a close that times out names the running work, and keeps the bare holds acquired inside it", async (t) => {
+test("a close that times out names and keeps every hold that is in use", async (t) => {
   const [log, started, name] = [[] as string[], new Gate(), unique()];
   const [client, other] = [await connect(t, { closeTimeout: 0, logger: { warn: (line) => log.push(line) } }), await connect(t)];
   const [outside, inside] = [(await client.locks.acquire(unique())).name, unique()];
@@ -298,25 +303,53 @@ test("a close that times out names the running work, and keeps the bare holds ac
   await started.opened;
   await client.close();
   const holders = await Promise.all([name, inside, outside].map(async (each) => (await other.locks.query(each)).held.length));
-  assert.deepEqual(holders, [1, 1, 0]);
-  assert.match(log.join(), new RegExp(`still running: lock "${name}"$`));
+  assert.deepEqual(holders, [1, 1, 1]);
+  assert.match(log.join(), new RegExp(`still in use: lock "${outside}", lock "${name}", lock "${inside}"$`));
 });
 
-test("close frees the locks, tells their holders and rejects waiters and later calls", async (t) => {
-  const [client, other] = [await connect(t), await connect(t)];
+test("close signals a bare hold, waits for its release, and rejects waiters and later calls", async (t) => {
+  const [client, other] = [await connect(t, UNHURRIED), await connect(t)];
   const held = await client.locks.acquire(unique());
   const waiting = assert.rejects(client.locks.acquire(held.name), Closed);
   await waiters(other, held.name, 1);
-  await client.close();
-  await waiting;
-  assert.ok(held.signal.reason instanceof Lost);
+  const closed = client.close();
+  await Promise.all([waiting, aborted(held.signal)]);
+  assert.equal((await client.locks.query(held.name)).held[0]?.token, held.token);
+  await assert.rejects(held.release(), Lost);
+  await closed;
   assert.deepEqual(await other.locks.query(held.name), { held: [], pending: [] });
   await assert.rejects(client.kv.get("a"), Closed);
 });
 
+test("close leaves a bare hold to expire, but removes a registration", async (t) => {
+  const [client, other, service] = [await connect(t, { ttl: UNHURRIED.ttl, closeTimeout: 10 }), await connect(t), unique()];
+  const term = await client.election(unique()).campaign("a");
+  await client.service(service).register("a:1");
+  await client.close();
+  assert.ok(term.signal.aborted);
+  assert.equal((await other.election(term.name).leader())?.token, term.token);
+  assert.deepEqual(await other.service(service).find(), []);
+});
+
+test("close keeps a bare hold valid while a callback runs", async (t) => {
+  const client = await connect(t, UNHURRIED);
+  const bare = await client.locks.acquire(unique());
+  await client.locks.request(unique(), async () => {
+    await client.close();
+    await bare.put(unique(), "");
+  });
+  await aborted(bare.signal);
+  await assert.rejects(bare.release(), Lost);
+});
+
+test("a test server does not wait for the holds that a test leaves", async () => {
+  await using own = await TestServer.start();
+  await own.client(UNHURRIED).locks.acquire(unique());
+});
+
 test("many holds share a bounded number of connections, and close leaves none", async (t) => {
   const proxy = await mock(t, (call) => call.forward());
-  const client = await connect(t, { endpoints: proxy.endpoint, commandTimeout: 60_000 });
+  const client = await connect(t, { endpoints: proxy.endpoint, commandTimeout: 60_000, closeTimeout: 0 });
   await Promise.all(Array.from({ length: 200 }, () => client.locks.acquire(unique())));
   await until(async () => (await proxy.connections()) <= 18);
   await client.close();

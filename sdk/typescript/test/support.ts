@@ -173,6 +173,11 @@ export function skip(ms: number): void {
   performance.now = () => now() + ms;
 }
 
+/** Skips the stop margin that follows the signal of a leader's run, in a session with this TTL. */
+export function skipMargin({ signal }: { signal: AbortSignal }, ttl: number): void {
+  signal.addEventListener("abort", () => skip(ttl / 10));
+}
+
 /** Blocks the renewals and skips to the deadline. The lease lives on, as under a new Raft leader. */
 export async function passDeadline(client: Client, { faults }: Faulty): Promise<void> {
   faults.set("/v1/session/renew", badGateway);

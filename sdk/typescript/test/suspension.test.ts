@@ -129,6 +129,8 @@ test("a leader's callback runs again with the same token", async (t) => {
   await client.election(unique()).run("v", async ({ token, signal }) => {
     if (tokens.push(token) > 1) return;
     await suspend();
+    // The stop margin.
+    skip(2000);
     faults.clear();
     signal.throwIfAborted();
   });
@@ -143,6 +145,18 @@ test("a candidate leads again with the same token", async (t) => {
   assert.equal(candidate.isLeader, false);
   await heal();
   assert.deepEqual([(await candidate.waitForLeadership()).token, changes], [token, [true, false, true]]);
+});
+
+test("the application cannot resume a candidate's term", async (t) => {
+  const { client, suspend, heal } = await suspendable(t);
+  const candidate = client.election(unique()).candidate("v");
+  const first = await candidate.waitForLeadership();
+  await suspend();
+  skip(2000);
+  await heal();
+  await assert.rejects(first.resume(), Lost);
+  const second = await candidate.waitForLeadership();
+  assert.deepEqual([second.token, first.signal.aborted, second.signal.aborted], [first.token, true, false]);
 });
 
 test("a candidate that resigns while suspended gives up its token", async (t) => {
@@ -160,7 +174,8 @@ test("close ends the wait for the verdict", async (t) => {
   const lock = await client.locks.acquire(unique());
   const worker = client.shards(unique(), { count: 1 }).run(({ signal }) => aborted(signal));
   await suspend();
-  await Promise.all([assert.rejects(lock.resume(), Lost), worker, client.close()]);
+  const resumed = lock.resume().finally(() => lock.release());
+  await Promise.all([assert.rejects(resumed, Lost), worker, client.close()]);
 });
 
 test("a suspension stops jobs and shards, and they start again", async (t) => {

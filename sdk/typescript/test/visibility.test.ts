@@ -66,10 +66,10 @@ test("hooks get one outcome for each acquisition and hold, even beside a failing
   await client.locks.request(name, () => undefined);
   await assert.rejects(client.locks.request(name, () => assert.fail()));
   await aborted((await client.locks.acquire(unique(), { maxHold: 1 })).signal);
-  await client.locks.acquire(name);
+  const held = await client.locks.acquire(name);
   await assert.rejects(client.locks.acquire(name, { timeout: 0 }), Busy);
   await assert.rejects(client.locks.acquire(name, { signal: AbortSignal.abort() }));
-  await client.close();
+  await Promise.all([client.close(), aborted(held.signal).then(() => assert.rejects(held.release(), { name: "Lost" }))]);
   const outcomes = (kind: string): string =>
     hook.ended
       .filter((each) => each.startsWith(kind))
