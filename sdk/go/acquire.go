@@ -71,6 +71,10 @@ type acquisition struct {
 	enclosing            enclosure
 	// queued is set once the server has put the request into the wait queue.
 	queued bool
+	// onAccepted, if set, is called whenever the cluster accepts the request.
+	onAccepted func()
+	// onTerm is set by [OnTerm], which only a candidate accepts.
+	onTerm func(bool, *Hold)
 }
 
 func (c *Client) acquisition(kind, name string, options ...AcquireOption) *acquisition {
@@ -94,25 +98,29 @@ func (a *acquisition) try() *acquisition {
 
 func (a *acquisition) isTry() bool { return a.timeout != nil && *a.timeout <= 0 }
 
+func (a *acquisition) value() string {
+	value, _ := a.fields["value"].(string)
+	return value
+}
+
 // hold returns a hold that outlives ctx.
 func (a *acquisition) hold(ctx context.Context) (*Hold, error) {
-	return a.begin(ctx, context.WithoutCancel(ctx), goroutineID(), true)
+	return a.begin(ctx, context.WithoutCancel(ctx), true)
 }
 
 // run holds the resource while work runs.
 func (a *acquisition) run(ctx context.Context, work func(context.Context, *Hold) error) error {
-	h, err := a.begin(ctx, ctx, goroutineID(), false)
+	h, err := a.begin(ctx, ctx, false)
 	if err != nil {
 		return err
 	}
 	return h.run(work)
 }
 
-// begin acquires a hold for the application, and reports both to the hooks. The caller passes its [goroutineID], whose cost
-// grows with each stack frame.
-func (a *acquisition) begin(ctx, scope context.Context, goroutine string, bare bool) (*Hold, error) {
+// begin acquires a hold for the application, and reports both to the hooks.
+func (a *acquisition) begin(ctx, scope context.Context, bare bool) (*Hold, error) {
 	observed := a.c.observe(ctx, Operation{Kind: OperationAcquire, Resource: a.kind, Name: a.name})
-	h, err := a.admit(ctx, scope, goroutine, bare)
+	h, err := a.admit(ctx, scope, bare)
 	observed.end(outcomeOf(err), err)
 	if err == nil {
 		h.observe(ctx)
@@ -121,7 +129,7 @@ func (a *acquisition) begin(ctx, scope context.Context, goroutine string, bare b
 }
 
 // admit acquires a hold that Close then waits for.
-func (a *acquisition) admit(ctx, scope context.Context, goroutine string, bare bool) (*Hold, error) {
+func (a *acquisition) admit(ctx, scope context.Context, bare bool) (*Hold, error) {
 	c := a.c
 	a.enclosing = enclosureOf(ctx)
 	waiting := ctx
@@ -130,13 +138,13 @@ func (a *acquisition) admit(ctx, scope context.Context, goroutine string, bare b
 		waiting, unbind = a.enclosing.bound(ctx)
 		defer unbind()
 	}
-	// A shutdown serves only the acquisitions that running work may need.
-	isNested := slices.ContainsFunc(a.enclosing, func(o *ownership) bool { return o.s.t == c.t })
-	if !isNested && !c.activities.has(goroutine) && !c.tag.isOnStack() {
-		var cancel context.CancelFunc
-		waiting, cancel = alsoUntil(waiting, c.stopping)
-		defer cancel()
+	// A shutdown serves only the acquisitions that a run may need.
+	stop := c.stopping
+	if slices.ContainsFunc(a.enclosing, func(o *ownership) bool { return o.s.t == c.t && !o.bare }) {
+		stop = c.runsOver
 	}
+	waiting, cancel := alsoUntil(waiting, stop)
+	defer cancel()
 	h, err := a.acquire(waiting, scope)
 	if err != nil {
 		if ctx.Err() == nil && errors.Is(err, ErrClosed) {
@@ -144,17 +152,16 @@ func (a *acquisition) admit(ctx, scope context.Context, goroutine string, bare b
 		}
 		return nil, a.enclosing.explain(err)
 	}
-	work := &activity{kind: a.kind, name: a.name, owned: &h.ownership, goroutine: goroutine, bare: bare}
+	h.bare, h.activity = bare, &activity{kind: a.kind, name: a.name, owned: &h.ownership}
 	if loss := a.enclosing.loss(); loss != nil {
 		err = loss
-	} else if !c.activities.begin(work) {
+	} else if !c.activities.begin(h.activity) {
 		err = closedError()
 	}
 	if err != nil {
 		_ = h.release(0)
 		return nil, err
 	}
-	h.endActivity = func() { c.activities.end(work) }
 	if a.maxHold > 0 {
 		h.limitTo(a.maxHold)
 	}
@@ -173,6 +180,9 @@ func (a *acquisition) bound(ctx context.Context, extra time.Duration) (context.C
 func (a *acquisition) acquire(ctx, scope context.Context) (*Hold, error) {
 	if a.invalid != nil {
 		return nil, a.invalid
+	}
+	if a.onTerm != nil {
+		return nil, newError(ErrInvalid, "OnTerm applies only to a background candidate, not to this call on %s %q", a.kind, a.name)
 	}
 	sending, stopSending := a.bound(ctx, allowance)
 	defer stopSending()
@@ -229,7 +239,7 @@ func (a *acquisition) attempt(s *session, sending, waiting, scope context.Contex
 	if h == nil {
 		return nil, errRejoin
 	}
-	h.c, h.names, h.releasesInBackground = a.c, a.names(), a.releasesInBackground
+	h.c, h.names, h.value, h.releasesInBackground = a.c, a.names(), a.value(), a.releasesInBackground
 	body := object{"session": s.id, "id": h.id, "parent": parent, "no_wait": a.isTry()}
 	maps.Copy(body, a.fields)
 	req := request{path: "/v1/session/acquire", body: body, mayBlock: a.fields["priority"] != nil}
@@ -294,6 +304,10 @@ func (a *acquisition) ask(sending, waiting context.Context, h *Hold, req request
 	if status.ID != h.id || status.State == "WAITING" && req.body["no_wait"] == true {
 		return newError(ErrUnavailable, "unexpected response to /v1/session/acquire of hold %d: hold %d is %s", h.id, status.ID, status.State)
 	}
+	h.warn(status.Warning)
+	if a.onAccepted != nil {
+		a.onAccepted()
+	}
 	return a.await(waiting, period, h, &req, status)
 }
 
@@ -330,6 +344,7 @@ func (a *acquisition) await(ctx, period context.Context, h *Hold, req *request, 
 			if _, err := h.s.call(ctx, *req, &status); err != nil {
 				return err
 			}
+			h.warn(status.Warning)
 			h.s.lock()
 			h.applyLocked(status)
 			h.s.unlock()

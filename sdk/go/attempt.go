@@ -66,7 +66,7 @@ func (w *worker) start(stopping context.Context, job wireJob, c *claim) *attempt
 	w.reserved.Add(1)
 	w.handlers.Add(1)
 	w.unsettled.add(a)
-	go w.c.tag.run(func() { a.run(stopping, job) })
+	go a.run(stopping, job)
 	return a
 }
 
@@ -220,18 +220,12 @@ func (a *attempt) settle(result error) {
 	a.outcome.Do(func() {
 		defer close(a.settled)
 		defer a.w.unsettled.remove(a)
-		a.observed.end(a.conclude(result, a.finish(lostError(LossClaimEnded, "the handler has returned"))))
+		a.observed.end(a.conclude(result, a.finish(lostError(LossReleased, "the handler has returned"))))
 	})
 }
 
 // interrupt settles a lost attempt without waiting for its handler.
-func (a *attempt) interrupt() {
-	// OnError and the hooks may call Close, which must not wait for this goroutine.
-	reporting := &activity{}
-	a.w.c.activities.begin(reporting)
-	defer a.w.c.activities.end(reporting)
-	a.w.c.tag.run(func() { a.settle(a.check()) })
-}
+func (a *attempt) interrupt() { a.settle(a.check()) }
 
 func (a *attempt) log(level slog.Level, message string, details ...any) {
 	a.w.c.t.log.Log(context.Background(), level, message, append([]any{"queue", a.id.Queue, "job", a.id.ID}, details...)...)

@@ -2,7 +2,10 @@ package baton_test
 
 import (
 	"context"
+	"fmt"
 	"net/http"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -27,8 +30,10 @@ func TestACandidateCampaignsAgainUntilItIsClosed(t *testing.T) {
 		func(*baton.Hold) { c.Resign(ctx) },
 		func(*baton.Hold) { c.Close() },
 	} {
+		equal(t, receive(t, changes), true)
+		c.AwaitListener()
 		end(must(c.WaitForLeadership(ctx))(t))
-		equal(t, []bool{receive(t, changes), receive(t, changes)}, []bool{true, false})
+		equal(t, receive(t, changes), false)
 	}
 	equal(t, c.IsLeader(), false)
 	is(t, errorOf(c.WaitForLeadership(ctx)), baton.ErrClosed)
@@ -95,20 +100,149 @@ func TestACandidateReleasesItsTermAfterOnChangeHasReturned(t *testing.T) {
 		"close":        func(_ *baton.Client, c *baton.Candidate) { c.Close() },
 		"close client": func(client *baton.Client, _ *baton.Candidate) { _ = client.Close() },
 	} {
-		client, terms, write := s.NewClient(baton.Options{}), make(chan *baton.Hold, 1), make(chan error, 1)
-		var c *baton.Candidate
-		c = client.Election(name).Candidate(ctx, "me", func(isLeader bool) {
-			if !isLeader && len(terms) > 0 {
-				h := <-terms
-				end(client, c) // Must not wait for this call.
-				write <- h.Put(ctx, "fenced", nil)
+		client, leaders := s.NewClient(baton.Options{}), make(chan *baton.Leader, 10)
+		c := client.Election(name).Candidate(ctx, "me", func(isLeader bool) {
+			if !isLeader {
+				leader, _ := s.Client.Election(name).Leader(ctx)
+				leaders <- leader
 			}
 		})
 		h := must(c.WaitForLeadership(ctx))(t)
-		terms <- h
+		c.AwaitListener()
 		end(client, c)
-		equal(t, len(write), 1)
-		ok(t, <-write)
+		equal(t, len(leaders), 1)
+		equal(t, (<-leaders).Token, h.Token())
 		is(t, h.Check(), baton.ErrLost)
 	}
+}
+
+func TestAListenerCanEndItsTerm(t *testing.T) {
+	ctx, s := start(t)
+	for name, end := range map[string]func(*baton.Candidate, *baton.Hold){
+		"resign":  func(c *baton.Candidate, _ *baton.Hold) { c.Resign(ctx) },
+		"close":   func(c *baton.Candidate, _ *baton.Hold) { c.Close() },
+		"release": func(_ *baton.Candidate, h *baton.Hold) { _ = h.Release(ctx) },
+	} {
+		e, self, stopped := s.Client.Election(name), make(chan *baton.Candidate, 1), make(chan error, 10)
+		var first sync.Once
+		self <- e.Candidate(ctx, "me", nil, baton.OnTerm(func(isLeader bool, term *baton.Hold) {
+			if first.Do(func() { end(<-self, term) }); !isLeader {
+				stopped <- term.Check()
+			}
+		}))
+		isLost(t, receive(t, stopped), baton.LossReleased)
+	}
+}
+
+func TestTheReleaseOfATermWaitsForTheListener(t *testing.T) {
+	ctx, s := start(t)
+	leaders := make(chan *baton.Leader, 10)
+	c := s.NewClient(unhurried).Election("e").Candidate(ctx, "me", func(isLeader bool) {
+		if !isLeader {
+			leader, _ := s.Client.Election("e").Leader(ctx)
+			leaders <- leader
+		}
+	})
+	h := must(c.WaitForLeadership(ctx))(t)
+	ok(t, h.Release(ctx))
+	equal(t, len(leaders), 1)
+	equal(t, (<-leaders).Token, h.Token())
+}
+
+func TestASlowStartIsSignalledAndNotOvertakenByItsStop(t *testing.T) {
+	ctx, s := start(t)
+	terms, calls := make(chan *baton.Hold, 10), make(chan bool, 10)
+	s.Client.Election("e").Candidate(ctx, "me", nil, baton.OnTerm(func(isLeader bool, term *baton.Hold) {
+		if terms <- term; isLeader {
+			<-term.Context().Done()
+			_, _ = s.Client.Election("e").Leader(ctx)
+		}
+		calls <- isLeader
+	}))
+	term := receive(t, terms)
+	s.Revoke(term)
+	equal(t, []bool{receive(t, calls), receive(t, calls)}, []bool{true, false})
+	equal(t, receive(t, terms) == term, true)
+}
+
+func TestAListenerThatPanicsEndsItsTermAndFailsTheHealthCheck(t *testing.T) {
+	ctx, s := start(t)
+	p, calls := newProxy(t, s), make(chan bool, 10)
+	c, retry := p.client(t, baton.Options{}), make(chan struct{})
+	var first sync.Once
+	c.Election("e").Candidate(ctx, "me", func(isLeader bool) {
+		calls <- isLeader
+		first.Do(func() {
+			p.set("/v1/session/acquire", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+				select {
+				case <-retry:
+					pass(w, r, forward)
+				case <-r.Context().Done():
+				}
+			})
+			panic("boom")
+		})
+	})
+	equal(t, []bool{receive(t, calls), receive(t, calls)}, []bool{true, false})
+	eventually(t, "the health check has the panic", func() bool { return strings.Contains(fmt.Sprint(c.Health(ctx).Err), "boom") })
+	close(retry)
+	equal(t, receive(t, calls), true)
+	eventually(t, "the client is healthy", func() bool { return c.Health(ctx).Healthy })
+}
+
+var deny = reply(http.StatusForbidden, `{"code": 7, "message": "denied", "reason": "PERMISSION_DENIED"}`)
+
+func TestARefusalEndsOnlyAForegroundCampaign(t *testing.T) {
+	ctx, s := start(t)
+	p := newProxy(t, s)
+	p.set("/v1/session/acquire", deny)
+	c := p.client(t, unhurried)
+	is(t, c.Lead(ctx, "e", "me", nothing), baton.ErrDenied)
+	ok(t, c.Health(ctx).Err)
+
+	candidate := c.Election("e").Candidate(ctx, "me", nil)
+	is(t, errorOf(candidate.WaitForLeadership(ctx)), baton.ErrDenied)
+	is(t, c.Health(ctx).Err, baton.ErrDenied)
+	rival := must(s.Client.Election("e").Campaign(ctx, "rival"))(t)
+	p.set("/v1/session/acquire", nil)
+	eventually(t, "the waiting candidate is healthy", func() bool { return c.Health(ctx).Healthy })
+	ok(t, rival.Release(ctx))
+	eventually(t, "the candidate leads", candidate.IsLeader)
+}
+
+func TestAClosedCandidateNoLongerFailsTheHealthCheck(t *testing.T) {
+	ctx, s := start(t)
+	c := s.NewClient(unhurried)
+	candidate := c.Election("e").Candidate(ctx, "me", nil, baton.CandidatePriority(-1))
+	is(t, errorOf(candidate.WaitForLeadership(ctx)), baton.ErrInvalid)
+	candidate.Close()
+	ok(t, c.Health(ctx).Err)
+}
+
+func TestACandidateNamesItselfExactlyWhileItLeads(t *testing.T) {
+	ctx, s := start(t)
+	rival := must(s.Client.Election("e").Campaign(ctx, "rival"))(t)
+	e, stopping, proceed := s.NewClient(baton.Options{Label: "mine"}).Election("e"), make(chan bool, 10), make(chan struct{})
+	defer close(proceed)
+	c := e.Candidate(ctx, "me", func(isLeader bool) {
+		if !isLeader {
+			stopping <- true
+			<-proceed
+		}
+	})
+	equal(t, must(c.Leader(ctx))(t).Token, rival.Token())
+	ok(t, rival.Release(ctx))
+	h := must(c.WaitForLeadership(ctx))(t)
+	ok(t, h.Proclaim(ctx, "moved"))
+	equal(t, must(c.Leader(ctx))(t), &baton.Leader{Value: "moved", Token: h.Token(), Label: "mine"})
+
+	go c.Resign(ctx)
+	receive(t, stopping)
+	equal(t, must(e.Leader(ctx))(t).Token, h.Token())
+	equal(t, must(c.Leader(ctx))(t), nil)
+}
+
+func TestOnTermAppliesOnlyToACandidate(t *testing.T) {
+	ctx, s := start(t)
+	is(t, s.Client.Election("e").Lead(ctx, "me", nothing, baton.OnTerm(func(bool, *baton.Hold) {})), baton.ErrInvalid)
 }

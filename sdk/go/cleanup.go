@@ -77,18 +77,18 @@ func (s *session) close() error {
 	return err
 }
 
-// abandon ends the session without closing it, and releases the holds that are not running.
-func (s *session) abandon(running map[*ownership]*activity) error {
+// abandon ends the session without closing it, and releases the holds that are not in use.
+func (s *session) abandon(inUse map[*ownership]bool) error {
 	s.lock()
 	for _, h := range s.holds {
-		if running[&h.ownership] == nil {
+		if !inUse[&h.ownership] {
 			h.beginReleaseLocked()
 		}
 	}
 	pending := slices.Clone(s.pending)
 	s.endLocked(closedLoss())
 	s.unlock()
-	for o := range running {
+	for o := range inUse {
 		o.lose(closedLoss())
 	}
 

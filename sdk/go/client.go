@@ -17,12 +17,12 @@ type Client struct {
 	pushMiddleware                []PushMiddleware
 	states                        stateTracker
 
-	// stopping ends when Close begins.
-	stopping   context.Context
-	stop       context.CancelCauseFunc
-	activities activities
-	// tag marks the goroutines of job and shard handlers.
-	tag stackTag
+	// stopping ends when Close begins, and runsOver when it no longer waits for runs.
+	stopping, runsOver context.Context
+	stop, endRuns      context.CancelCauseFunc
+	activities         activities
+	// failures maps the [retries] of failing background work to their errors.
+	failures sync.Map
 	// workers has the running job workers.
 	workers   sync.Map
 	pushOrder callOrder
@@ -64,45 +64,43 @@ func New(options Options) (*Client, error) {
 			c.OnState(hook.OnState)
 		}
 	}
-	c.tag = newStackTag()
-	c.activities.byGoroutine = map[string]map[*activity]bool{}
+	c.activities.all = map[*activity]bool{}
+	c.runsOver, c.endRuns = context.WithCancelCause(context.Background())
 	c.stopping, c.stop = context.WithCancelCause(context.Background())
 	return c, nil
 }
 
-// Close stops workers, candidates and registrations, and fails waiters with [ErrClosed]. It then keeps the session alive
-// while it waits for running work: callbacks, handlers, and each hold whose acquiring goroutine is still alive and has not
-// called Close. Running work can still use the client and acquire locks. Finally, Close marks the remaining holds as lost,
-// releases them by closing the session, and closes all connections.
+// Close shuts the client down, and never hands over a hold that is in use.
 //
-// The wait ends after [Options.CloseTimeout], or after a worker's [Grace] plus 1 s if that is longer. Close then signals the
-// loss to the work that still runs, logs a warning, releases only the other holds, and leaves the session to expire.
+//  1. It stops workers, candidates and registrations, and fails waiters with [ErrClosed].
+//  2. It keeps the session alive while it waits for running callbacks, handlers and candidates'
+//     listeners. They can still use the client, and acquire with a context that carries their hold.
+//  3. It cancels the context of each unreleased hold from a call such as [Client.Lock], and waits
+//     up to one [Options.StopMargin] for their release.
+//  4. It closes the session and all connections. If a hold is still in use, it instead signals the
+//     loss to the remaining work, logs a warning, and leaves the session to expire.
 //
-// Called from a callback or handler, Close returns at once and finishes in the background; a call from any other goroutine
-// waits for that. Such a function must therefore not wait for another goroutine that calls Close.
+// The waits end after [Options.CloseTimeout], or after a worker's [Grace] plus 1 s if that is
+// longer. Inside a callback, handler or listener, use "go client.Close()": a direct call waits for
+// its own caller until that timeout.
 //
-// Close returns an error if the cluster could not be told, in which case the holds expire after the TTL. Further calls
-// return nil.
+// Close returns an error if the cluster could not be told, in which case the holds expire after the
+// TTL. Further calls wait for the first, and return nil.
 func (c *Client) Close() (err error) {
 	c.stop(closedError())
-	if insideWork := c.tag.isOnStack() || c.activities.excuse(goroutineID()); insideWork {
-		go func() {
-			if err := c.Close(); err != nil {
-				c.t.log.Warn("baton: cannot close the session, so it will expire", "error", err)
-			}
-		}()
-		return nil
-	}
 	c.closeOnce.Do(func() { err = c.shutDown() })
 	return err
 }
 
-// Closing returns a channel that is closed when [Client.Close] begins. A goroutine that keeps a hold indefinitely should
-// then release it, because Close waits for that.
+// Closing returns a channel that is closed when [Client.Close] begins. A callback that keeps its
+// lock indefinitely should then return, because Close waits for that.
 func (c *Client) Closing() <-chan struct{} { return c.stopping.Done() }
 
 func (c *Client) shutDown() error {
-	running := c.activities.drain(c.closeTimeout)
+	left := c.activities.awaitRuns(c.closeTimeout)
+	c.endRuns(closedError())
+	c.activities.awaitBareHolds(left)
+	inUse := c.activities.inUse()
 	defer c.background.close()
 	defer c.t.close()
 	c.mu.Lock()
@@ -113,17 +111,18 @@ func (c *Client) shutDown() error {
 	switch {
 	case s == nil:
 		return nil
-	case len(running) == 0:
+	case len(inUse) == 0:
 		s.end(closedLoss())
 		return s.close()
 	}
 	var names []string
-	for _, a := range running {
-		names = append(names, a.String())
+	owned := map[*ownership]bool{}
+	for _, a := range inUse {
+		names, owned[a.owned] = append(names, a.String()), true
 	}
 	slices.Sort(names)
-	c.t.log.Warn("baton: Close timed out, so the session is left to expire", "running", slices.Compact(names))
-	return s.abandon(running)
+	c.t.log.Warn("baton: Close leaves the session to expire, because it is still in use", "holds", slices.Compact(names))
+	return s.abandon(owned)
 }
 
 // String describes the client without its credentials.

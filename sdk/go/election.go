@@ -2,19 +2,18 @@ package baton
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"iter"
 )
 
-// rerunBackoff selects a pause of 200 to 400 ms, because a leader's work may fail again at once,
-// for example on a call to another cluster.
-const rerunBackoff = 4
-
 // Lead campaigns in an election and calls work while this client leads. Other clients see value, such as an address.
 //
+// Each call of work has its own context and [Hold], which end when it returns. After an error, or a
+// loss that the cluster may not know of, Lead keeps the term for one [Options.StopMargin], so that
+// the goroutines of work can stop.
+//
 // If the leadership is lost, the context of work is cancelled, and Lead campaigns again once work
-// has returned, whatever its result. If work returns during a suspension, Lead calls [Hold.Resume],
+// has returned, whatever its result. If work returns during a suspension, Lead confirms the term,
 // and then calls work again with the same token. Work that calls Resume itself must continue with
 // the new context.
 //
@@ -30,58 +29,8 @@ func (c *Client) Lead(ctx context.Context, election, value string, work func(con
 
 // Lead is [Client.Lead] with options, which apply to each campaign.
 func (e *Election) Lead(ctx context.Context, value string, work func(context.Context, *Hold) error, options ...AcquireOption) error {
-	ctx, end, err := e.c.beginLoop(ctx, &activity{goroutine: goroutineID()})
-	if err != nil {
-		return err
-	}
-	defer end()
-	enclosing := enclosureOf(ctx)
-	for failures := 0; ; failures++ {
-		h, err := e.acquisition(value, options).begin(ctx, ctx, goroutineID(), false)
-		again := isOutage(err) || errors.Is(err, ErrLost)
-		if err == nil {
-			err = h.run(throughOutages(work))
-			again, failures = h.Release(ctx) != nil, 0
-			if !again && stemsFromOutage(err) {
-				again, failures = true, rerunBackoff
-			}
-		}
-		if ctx.Err() != nil && (h == nil || again || errors.Is(err, ctx.Err())) {
-			return enclosing.explain(contextError(ctx))
-		}
-		if !again || enclosing.loss() != nil {
-			return enclosing.explain(err)
-		}
-		e.c.t.log.Warn("baton: campaigning again", "election", e.name, "error", err)
-		sleep(ctx, backoff(failures))
-	}
+	return (&campaign{election: e, value: value, options: options, work: work}).run(ctx)
 }
-
-// throughOutages returns a function that calls work again each time the term outlasts an outage.
-func throughOutages(work func(context.Context, *Hold) error) func(context.Context, *Hold) error {
-	return func(ctx context.Context, h *Hold) error {
-		for {
-			result := work(ctx, h)
-			h.lock()
-			phase, term := h.phaseLocked(), h.ctx()
-			h.s.unlock()
-			inDoubt := phase == holdHeld && h.s.grace > 0 && stemsFromOutage(result)
-			if phase != holdSuspended && !inDoubt {
-				return result
-			}
-			h.s.t.log.Warn("baton: confirming the term", "election", h.name, "error", result)
-			if inDoubt && sleep(term, backoff(rerunBackoff)) {
-				h.confirm(term, nil)
-			}
-			var err error
-			if ctx, err = h.Resume(); err != nil {
-				return result
-			}
-		}
-	}
-}
-
-func stemsFromOutage(result error) bool { return isOutage(result) || errors.Is(result, errNotRenewed) }
 
 // Election is a leader election. Candidates lead in order of [CandidatePriority], and then in FIFO order.
 type Election struct {

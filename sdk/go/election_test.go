@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"time"
 
 	"baton.example/baton"
 )
@@ -64,11 +65,32 @@ func TestALeaderCanCloseItsClient(t *testing.T) {
 	c := s.NewClient(baton.Options{})
 	stopped := async(func() error {
 		return c.Lead(ctx, "e", "me", func(term context.Context, h *baton.Hold) error {
-			return errors.Join(c.Close(), h.Put(ctx, "last-words", nil), term.Err())
+			go c.Close()
+			<-term.Done()
+			return errors.Join(h.Put(ctx, "last-words", nil), term.Err())
 		})
 	})
 	is(t, receive(t, stopped), baton.ErrClosed)
 	must(s.Client.Get(ctx, "last-words"))(t)
+}
+
+func TestAFailedLeaderIsSignalledOneStopMarginBeforeItsSuccessorLeads(t *testing.T) {
+	ctx, s := start(t)
+	const margin = 1500 * time.Millisecond
+	boom, terms := errors.New("boom"), make(chan *baton.Hold, 1)
+	var failed time.Time
+	result := async(func() error {
+		return s.NewClient(baton.Options{StopMargin: margin}).Lead(ctx, "e", "me", func(_ context.Context, h *baton.Hold) error {
+			failed = time.Now()
+			terms <- h
+			return boom
+		})
+	})
+	term := receive(t, terms)
+	must(s.Client.Election("e").Campaign(ctx, "successor"))(t)
+	equal(t, time.Since(failed) >= margin, true)
+	is(t, term.Context().Err(), context.Canceled)
+	equal(t, receive(t, result), boom)
 }
 
 func TestAWaitingCandidateEndsWithItsContext(t *testing.T) {

@@ -38,6 +38,19 @@ func (c *Client) LoseSession(ctx context.Context) error {
 	return err
 }
 
+// AwaitListener waits until the listener's first call, or a later one, has returned.
+func (c *Candidate) AwaitListener() {
+	for ; ; time.Sleep(time.Millisecond) {
+		c.mu.Lock()
+		returned := c.returned
+		c.mu.Unlock()
+		if returned != nil {
+			<-returned
+			return
+		}
+	}
+}
+
 // PushesTo returns the number of pushes to a group that are in progress.
 func (q *Queue) PushesTo(group string) int {
 	q.c.pushOrder.mu.Lock()

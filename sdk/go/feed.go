@@ -1,9 +1,11 @@
 package baton
 
 import (
+	"bytes"
 	"context"
 	"iter"
 	"log/slog"
+	"runtime"
 	"sync"
 	"sync/atomic"
 )
@@ -35,6 +37,13 @@ func (f *freshness) isCurrent() bool { return now() < instant(f.until.Load()) }
 // unfedViews has the freshness of each view that no feed has claimed, by the ID of the view's goroutine. A sequence is a
 // plain function, which the application may wrap, so only the goroutine links a view to its feed.
 var unfedViews sync.Map
+
+// goroutineID parses the header of a stack trace, "goroutine 7 [running]:", because the runtime has
+// no accessor.
+func goroutineID() string {
+	var header [64]byte
+	return string(bytes.Fields(header[:runtime.Stack(header[:], false)])[1])
+}
 
 // feed yields the responses of a stream that a view can follow, and logs when the stream goes down or recovers.
 //

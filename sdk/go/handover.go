@@ -1,6 +1,7 @@
 package baton
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -39,7 +40,7 @@ func (h *Hold) HandOver(ctx context.Context, to Participant) error {
 // write certainly had no effect.
 func (h *Hold) surrender(ctx context.Context, path string, body object) error {
 	h.lock()
-	err := h.errLocked()
+	err := cmp.Or(h.errLocked(), h.runError())
 	h.surrendered = h.surrendered || err == nil
 	h.s.unlock()
 	if err != nil {
@@ -47,7 +48,7 @@ func (h *Hold) surrender(ctx context.Context, path string, body object) error {
 	}
 	body["fencing_token"] = h.token
 	if err = h.s.t.write(ctx, path, body, nil); err == nil {
-		_ = h.Release(ctx)
+		_ = h.releaseAs(ctx, OutcomeOK, nil)
 		return nil
 	}
 

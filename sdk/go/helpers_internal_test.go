@@ -73,28 +73,29 @@ func TestOnlyAnErrorThatCannotBeInspectedIsReplaced(t *testing.T) {
 	}
 }
 
-func TestAStackTagIsFoundOnlyByItsOwner(t *testing.T) {
-	var deep func(int, func())
-	deep = func(depth int, work func()) {
-		if depth == 0 {
-			work()
-		} else {
-			deep(depth-1, work)
+func TestTheRetryDelayDoublesUpToALimitAndStartsOverAfterAQuietMinute(t *testing.T) {
+	r := &retries{c: &Client{}}
+	expect := func(milliseconds int64) {
+		t.Helper()
+		limit := fromMillis(milliseconds)
+		if r.fail(ErrDenied); r.limit != limit || r.delay() < limit/2 || r.delay() > limit {
+			t.Fatalf("the limit is %v and the delay %v, want a limit of %v", r.limit, r.delay(), limit)
 		}
 	}
-	for tag := stackTag(1); tag < 20; tag++ {
-		tag.run(func() {
-			deep(300, func() {
-				for other := stackTag(1); other < 20; other++ {
-					if other.isOnStack() != (other == tag) {
-						t.Errorf("tag %d is mistaken inside tag %d", other, tag)
-					}
-				}
-			})
-		})
-		if tag.isOnStack() {
-			t.Errorf("tag %d is found outside its run", tag)
-		}
+	for _, limit := range []int64{400, 800, 1600, 3200, 5000, 5000} {
+		expect(limit)
+	}
+	r.failedAt = now().add(-stableAfter)
+	expect(400)
+}
+
+func TestOnlyTheLatestWarningsAreRemembered(t *testing.T) {
+	var w warnings
+	for i := range warningsMax + 1 {
+		w.add(strconv.Itoa(i))
+	}
+	if w.add("1") || !w.add("0") {
+		t.Errorf("the %d texts begin with %q", len(w.recent), w.recent[0])
 	}
 }
 

@@ -25,6 +25,7 @@ import (
 
 	"baton.example/baton"
 	"baton.example/baton/batontest"
+	"baton.example/baton/internal/fixture"
 )
 
 // patience is how long a test waits for an event that must happen.
@@ -52,7 +53,10 @@ func newClient(t *testing.T, options baton.Options) *baton.Client {
 	t.Helper()
 	options.IgnoreEnvironment, options.EndpointOrder = true, baton.OrderListed
 	c := must(baton.New(options))(t)
-	t.Cleanup(func() { _ = c.Close() })
+	t.Cleanup(func() {
+		fixture.ForgetBareHolds(c)
+		_ = c.Close()
+	})
 	return c
 }
 

@@ -3,7 +3,6 @@ package baton
 import (
 	"cmp"
 	"context"
-	"errors"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -11,7 +10,22 @@ import (
 )
 
 // Hold is an acquired lock, leadership or set of permits. It lasts until it is released or lost.
+//
+// Each run of a callback has its own Hold, which also ends with that run: its context is cancelled,
+// and [Hold.Check] fails.
 type Hold struct {
+	*holdState
+	// last is set once the run has ended while the hold continues, and has the run's signals.
+	last atomic.Pointer[signals]
+	// superseded is set once a later run has begun. The session's mutex guards it.
+	superseded bool
+	// listened is closed once a candidate's listener has handled the end of the run. It is nil for
+	// any other hold.
+	listened chan struct{}
+}
+
+// holdState is the part of a hold that the handles of all its runs share.
+type holdState struct {
 	ownership
 	c          *Client
 	id         uint64
@@ -26,8 +40,8 @@ type Hold struct {
 	releaseErr       error
 	// releasesInBackground is set by [BackgroundRelease].
 	releasesInBackground bool
-	// endActivity lets Close proceed without the hold. It is nil for the SDK's own holds.
-	endActivity func()
+	// activity is nil for the SDK's own holds.
+	activity *activity
 	// stopLimit is nil without a maximum hold time.
 	stopLimit   func()
 	observation atomic.Pointer[observation]
@@ -41,8 +55,10 @@ type Hold struct {
 	// grantedBy is the Acquire call, once it has given the application the hold. A registration
 	// has none, because it excludes nothing and needs no suspension.
 	grantedBy *request
-	// warning is the latest one from the wait queue.
-	warning string
+	// value is the text that other clients see.
+	value string
+	// givenUp is set once the application has asked for the hold to end.
+	givenUp bool
 	// released is nil until the release is pending, and is closed once the cluster has confirmed it.
 	released chan struct{}
 	// lostBefore is the loss that the confirmation has reported.
@@ -61,42 +77,47 @@ func (h *Hold) Name() string { return h.name }
 // to another system, and have that system reject tokens lower than the highest that it has seen.
 func (h *Hold) Token() int64 { return h.token }
 
-// Context returns a context that is cancelled when the hold is lost or released. After a loss, [context.Cause] returns an
-// error that matches [ErrLost]. A suspension cancels it too; see [Hold.Resume].
+// Context returns a context that is cancelled when the hold is lost or released, or its run ends.
+// After a loss, and when [Client.Close] finds the hold unreleased, [context.Cause] returns an error
+// that matches [ErrLost]. A suspension cancels it too; see [Hold.Resume].
 //
 // The context carries the hold. An acquisition that uses it is nested in this hold, so a cycle fails with [ErrDeadlock]
 // instead of hanging. If this hold is lost, nested acquisitions, holds, candidates and workers end with [ErrLost].
-func (h *Hold) Context() context.Context { return h.ctx() }
+func (h *Hold) Context() context.Context {
+	// In this order, a later run's signals are never read without last.
+	current := h.signals.Load()
+	return cmp.Or(h.last.Load(), current).ctx
+}
 
-// Check returns an error that matches [ErrLost] if the hold is lost or released. It reads the clock, so it also fails
-// right after a pause of the process, before the context has been cancelled. It does no IO.
-func (h *Hold) Check() error { return h.check() }
+// Check returns an error that matches [ErrLost] if the hold is lost or released, or its run has
+// ended. It reads the clock, so it also fails right after a pause of the process, before the
+// context has been cancelled. It does no IO.
+func (h *Hold) Check() error { return cmp.Or(h.check(), h.runError()) }
 
 // TimeLeft returns the time until the loss signal unless a renewal succeeds, or 0 once the hold is lost or released. [MaxHold]
 // caps it, as do the deadlines of enclosing holds, jobs and shards.
-func (h *Hold) TimeLeft() time.Duration { return h.timeLeft() }
+func (h *Hold) TimeLeft() time.Duration {
+	if left := h.timeLeft(); h.runError() == nil {
+		return left
+	}
+	return 0
+}
 
 // Resume waits for the verdict on a hold that [Options.SessionGrace] has suspended. If the cluster
 // confirms the hold, it is valid again with the same token, and Resume returns its new
 // [Hold.Context]. The earlier context stays cancelled, and work that was nested in it stays lost.
 //
-// Otherwise Resume returns an error that matches [ErrLost]: the hold has ended, the grace period
-// has passed, the client is closing, or the context of [Client.WithLock] has ended. For a hold that
-// is not suspended, Resume returns at once, with the hold's context and the reason why it has
-// ended, if it has.
+// Otherwise Resume returns an error that matches [ErrLost]: the hold or its run has ended, the
+// grace period has passed, the client is closing, or the context of [Client.WithLock] has ended.
+// For a hold that is not suspended, Resume returns at once, with the hold's context and the reason
+// why it has ended, if it has.
 func (h *Hold) Resume() (context.Context, error) {
-	for {
-		h.lock()
-		phase, suspended, ctx := h.phaseLocked(), h.suspension, h.ctx()
-		err := cmp.Or(h.errLocked(), contextError(ctx))
-		h.s.unlock()
-		if phase != holdSuspended {
-			return ctx, err
-		}
-		ctx, cancel := alsoUntil(suspended.ctx, h.c.stopping)
-		h.confirm(ctx, suspended)
-		cancel()
+	if h.runError() != nil {
+		return h.Context(), h.Check()
 	}
+	h.lockResumed()
+	defer h.s.unlock()
+	return h.Context(), cmp.Or(h.errLocked(), h.runError(), contextError(h.ctx()))
 }
 
 // ReleaseRequested returns a channel that is closed when another client asks for the release. The request is advisory.
@@ -118,7 +139,21 @@ func (h *Hold) ReleaseReason() string {
 // Release also works with a context that has ended, so it is safe to defer. It waits for the cluster until a future
 // deadline of ctx or [Options.Timeout], or for 1 s if ctx has ended, and then leaves the release to a
 // background retry. With [BackgroundRelease], it does not wait.
-func (h *Hold) Release(ctx context.Context) error { return h.releaseAs(ctx, OutcomeOK, nil) }
+//
+// For a candidate's term, Release first waits up to one stop margin for the listener. It has no
+// effect once a leader's work has run again with another Hold.
+func (h *Hold) Release(ctx context.Context) error {
+	if !h.giveUp() {
+		return nil
+	}
+	if h.listened != nil {
+		h.resign()
+		margin, cancel := context.WithTimeout(h.s.t.ctx, h.s.stopMargin)
+		defer cancel()
+		await(margin, h.listened)
+	}
+	return h.releaseAs(ctx, OutcomeOK, nil)
+}
 
 // releaseAs releases the hold, and gives the hooks the outcome of its work unless it was lost.
 func (h *Hold) releaseAs(ctx context.Context, outcome Outcome, result error) error {
@@ -139,30 +174,18 @@ func (h *Hold) releaseAs(ctx context.Context, outcome Outcome, result error) err
 	return h.releaseErr
 }
 
-var errNoReturn = errors.New("the callback panicked or exited its goroutine")
-
-// run calls work and then releases the hold, also after a panic.
-func (h *Hold) run(work func(context.Context, *Hold) error) (err error) {
-	// This result remains after a panic or runtime.Goexit.
-	err = errNoReturn
-	defer func() {
-		outcome := OutcomeOK
-		if h.ctx().Err() == context.Canceled && (err == nil || errors.Is(err, context.Canceled) || errors.Is(err, ErrClosed)) {
-			outcome = OutcomeCancelled
-		} else if err != nil {
-			outcome = OutcomeError
-		}
-		err = withLoss(err, h.releaseAs(h.ctx(), outcome, err))
-	}()
-	return work(h.ctx(), h)
-}
-
 // Proclaim changes the value that other clients see for this hold, such as the address of an election's leader.
 func (h *Hold) Proclaim(ctx context.Context, value string) error {
 	if err := h.Check(); err != nil {
 		return err
 	}
-	return h.s.t.write(ctx, "/v1/proclaim", object{h.kind: h.name, "fencing_token": h.token, "value": value}, nil)
+	if err := h.s.t.write(ctx, "/v1/proclaim", object{h.kind: h.name, "fencing_token": h.token, "value": value}, nil); err != nil {
+		return err
+	}
+	h.s.lock()
+	defer h.s.unlock()
+	h.value = value
+	return nil
 }
 
 // Put is [Hold.Write] with one [PutOp].

@@ -54,7 +54,7 @@ type suspension struct {
 // newHold registers a hold under the next ID, and returns the ID of the session's innermost
 // enclosing hold. It returns nil if the session has ended.
 func (s *session) newHold(ctx context.Context, enclosing enclosure, kind, name string) (h *Hold, parent uint64) {
-	h = &Hold{kind: kind, name: name, changed: make(chan struct{}, 1), releaseRequested: make(chan struct{})}
+	h = &Hold{holdState: &holdState{kind: kind, name: name, changed: make(chan struct{}, 1), releaseRequested: make(chan struct{})}}
 	s.lock()
 	defer s.unlock()
 	if s.ctx.Err() != nil {
@@ -113,7 +113,7 @@ func (h *Hold) suspendLocked(loss *Error) {
 	}
 	ctx, end := context.WithCancel(h.scope)
 	h.suspension = &suspension{loss, ctx, end}
-	h.forfeit(loss)
+	h.forfeitLocked(loss)
 	h.cancel(loss)
 }
 
@@ -142,6 +142,7 @@ func (h *Hold) confirm(ctx context.Context, suspended *suspension) {
 	// The retry of an Acquire call commits through Raft, so it cannot miss a forced release.
 	var status holdStatus
 	err := h.s.deliver(round, *h.grantedBy, &status)
+	h.warn(status.Warning)
 
 	h.lock()
 	resumed := false
@@ -165,6 +166,17 @@ func (h *Hold) confirm(ctx context.Context, suspended *suspension) {
 	}
 }
 
+// lockResumed waits for the verdict on a suspended hold, and then is like lock.
+func (h *Hold) lockResumed() {
+	for h.lock(); h.phaseLocked() == holdSuspended; h.lock() {
+		suspended := h.suspension
+		h.s.unlock()
+		ctx, cancel := alsoUntil(suspended.ctx, h.c.stopping)
+		h.confirm(ctx, suspended)
+		cancel()
+	}
+}
+
 // forget removes the hold from its session.
 func (h *Hold) forget() {
 	h.cancel(nil)
@@ -172,8 +184,8 @@ func (h *Hold) forget() {
 	if h.stopLimit != nil {
 		h.stopLimit()
 	}
-	if h.endActivity != nil {
-		defer h.endActivity()
+	if h.bare {
+		defer h.c.activities.end(h.activity)
 	}
 	h.s.mu.Lock()
 	defer h.s.mu.Unlock()

@@ -1,9 +1,12 @@
 package baton
 
-import "context"
+import (
+	"context"
+	"sync/atomic"
+)
 
 // WithLock acquires a lock, calls work, and releases the lock after work has returned or panicked. The context of work is
-// cancelled when the lock is lost or ctx ends.
+// cancelled when the lock is lost or released, when ctx ends, and when work returns.
 //
 // WithLock returns the error of the acquisition or of work. If the lock was lost at any time, the error also matches
 // [ErrLost], even if work returned nil.
@@ -28,17 +31,22 @@ func (c *Client) TryLock(ctx context.Context, name string, options ...AcquireOpt
 type Semaphore struct {
 	c     *Client
 	name  string
-	limit int
+	limit atomic.Int64
 }
 
-// Semaphore returns the semaphore with this name. The limit applies only if the semaphore has none yet; see
-// [Semaphore.SetLimit].
-func (c *Client) Semaphore(name string, limit int) *Semaphore { return &Semaphore{c, name, limit} }
+// Semaphore returns the semaphore with this name. If it already has another limit, that one
+// applies, and the client logs a warning; see [Semaphore.SetLimit].
+func (c *Client) Semaphore(name string, limit int) *Semaphore {
+	s := &Semaphore{c: c, name: name}
+	s.limit.Store(int64(limit))
+	return s
+}
 
 func (s *Semaphore) acquisition(options []AcquireOption) *acquisition {
 	a := s.c.acquisition("semaphore", s.name, options...)
-	a.fields["limit"] = s.limit
-	if err := checkPositive("the semaphore's limit", s.limit); err != nil {
+	limit := int(s.limit.Load())
+	a.fields["limit"] = limit
+	if err := checkPositive("the semaphore's limit", limit); err != nil {
 		a.invalid = err
 	}
 	return a
@@ -61,7 +69,12 @@ func (s *Semaphore) TryAcquire(ctx context.Context, options ...AcquireOption) (*
 
 // SetLimit changes the total number of permits. Lowering it does not revoke permits that are held.
 func (s *Semaphore) SetLimit(ctx context.Context, limit int) error {
-	return s.c.t.write(ctx, "/v1/semaphore/limit", object{"semaphore": s.name, "limit": limit}, nil)
+	err := s.c.t.write(ctx, "/v1/semaphore/limit", object{"semaphore": s.name, "limit": limit}, nil)
+	if err == nil {
+		// Otherwise the next acquisition would warn of a different limit.
+		s.limit.Store(int64(limit))
+	}
+	return err
 }
 
 // Delete deletes the stored limit, which otherwise lasts forever, and reports whether there was one.

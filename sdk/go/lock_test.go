@@ -105,6 +105,26 @@ func TestWithLockReleasesAfterAnErrorOrAPanic(t *testing.T) {
 	must(s.Client.TryLock(ctx, "a"))(t)
 }
 
+func TestAHandleEndsWithItsCallback(t *testing.T) {
+	ctx, s := start(t)
+	var kept *baton.Hold
+	ok(t, s.Client.WithLock(ctx, "a", func(_ context.Context, h *baton.Hold) error {
+		kept = h
+		return nil
+	}))
+	equal(t, context.Cause(kept.Context()), context.Canceled)
+	isLost(t, kept.Check(), baton.LossReleased)
+}
+
+func TestAReleaseByAnotherGoroutineSignalsTheRunAndKeepsItsResult(t *testing.T) {
+	ctx, s := start(t)
+	ok(t, s.Client.WithLock(ctx, "a", func(running context.Context, h *baton.Hold) error {
+		ok(t, receive(t, async(func() error { return h.Release(ctx) })))
+		is(t, running.Err(), context.Canceled)
+		return nil
+	}))
+}
+
 func TestALossCancelsTheContextAndFailsTheBlock(t *testing.T) {
 	ctx, s := start(t)
 	for _, result := range []error{nil, context.Canceled} {
@@ -223,6 +243,21 @@ func TestASemaphoreAdmitsItsLimit(t *testing.T) {
 	ok(t, semaphore.With(ctx, nothing))
 	ok(t, semaphore.SetLimit(ctx, 4))
 	must(semaphore.TryAcquire(ctx, baton.Permits(2)))(t)
+}
+
+func TestASemaphoreWarnsOnceOfAnotherLimitButNotOfItsOwnChange(t *testing.T) {
+	ctx, s := start(t)
+	lines, logger := newLog()
+	c := s.NewClient(baton.Options{TTL: time.Hour, Logger: logger})
+	semaphore := c.Semaphore("uploads", 3)
+	ok(t, semaphore.SetLimit(ctx, 10))
+	ok(t, semaphore.With(ctx, nothing))
+	equal(t, len(lines), 0)
+	for range 2 {
+		ok(t, c.Semaphore("uploads", 1).With(ctx, nothing))
+	}
+	equal(t, len(lines), 1)
+	contains(t, <-lines, "uploads")
 }
 
 func TestAWaiterFailsWhenTheLimitDropsBelowItsPermits(t *testing.T) {

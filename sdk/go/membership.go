@@ -3,11 +3,13 @@ package baton
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"sync"
 )
 
 // Membership is a presence in a group or a service. The client restores it after a session loss.
+// It retries after any error, which [Client.Health] reports meanwhile.
 type Membership struct {
 	c          *Client
 	kind, name string
@@ -56,23 +58,35 @@ func (m *Membership) start(ctx context.Context) error {
 }
 
 func (m *Membership) maintain() {
+	retries := &retries{c: m.c, name: fmt.Sprintf("the registration in %s %q", m.kind, m.name)}
+	defer retries.clear()
 	for failures := 0; m.ctx.Err() == nil; {
 		select {
 		case <-m.ctx.Done():
 		case u := <-m.updates:
-			u.result <- m.apply(u)
+			err := m.apply(u)
+			if err == nil {
+				retries.clear()
+			}
+			u.result <- err
 		case <-m.hold.changed:
 			m.mirrorDrain()
 		case <-m.hold.ctx().Done():
 			err := m.restore()
 			if err == nil || m.ctx.Err() != nil {
 				failures = 0
+				retries.clear()
 				continue
 			}
-			if failures == 0 {
+			delay := backoff(failures)
+			if !isTransient(err) {
+				retries.fail(err)
+				delay = retries.delay()
+			}
+			if failures == 0 || !isTransient(err) {
 				m.c.t.log.Warn("baton: cannot register again; retrying", m.kind, m.name, "error", err)
 			}
-			sleep(m.ctx, backoff(failures))
+			sleep(m.ctx, delay)
 			failures++
 		}
 	}

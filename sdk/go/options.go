@@ -49,8 +49,8 @@ type Options struct {
 	// DialTimeout limits connecting and the TLS handshake (DIAL_TIMEOUT). The client also tries the next endpoint
 	// after 1 to 1.5 s without a response. Default: Timeout.
 	DialTimeout time.Duration
-	// CloseTimeout limits how long [Client.Close] waits for running work (only BATON_CLOSE_TIMEOUT). A negative value, or 0
-	// in the variable, disables the wait. Default: 30 s.
+	// CloseTimeout limits how long [Client.Close] waits for running work and unreleased holds (only
+	// BATON_CLOSE_TIMEOUT). A negative value, or 0 in the variable, disables the wait. Default: 30 s.
 	CloseTimeout time.Duration
 
 	// CACert is the path of a PEM bundle for verifying the servers (CACERT): root CAs, intermediate CAs or the

@@ -16,6 +16,8 @@ type signals struct {
 	// caller's context.
 	forfeited context.Context
 	forfeit   context.CancelCauseFunc
+	// forfeitedAt is when forfeited ended, or 0. The session's mutex guards it.
+	forfeitedAt instant
 }
 
 // ownership is the loss signal of a hold, a job's claim or a shard. The session's mutex guards its state.
@@ -23,13 +25,15 @@ type ownership struct {
 	s *session
 	// scope is the parent of the signals' ctx.
 	scope context.Context
-	// signals is replaced when a hold is resumed.
+	// signals is replaced when a hold is resumed, or begins another run.
 	signals atomic.Pointer[signals]
 
 	enclosing enclosure
 	unwatch   func()
 	// hold is nil for a claim.
 	hold *Hold
+	// bare marks a hold that the application releases itself. It is set before the application has it.
+	bare bool
 	// expiry is a deadline of the ownership's own, or 0. expireLocked, if set, loses the ownership once it has passed.
 	expiry       instant
 	expireLocked func()
@@ -62,7 +66,12 @@ func (o *ownership) arm() {
 func (o *ownership) ctx() context.Context       { return o.signals.Load().ctx }
 func (o *ownership) cancel(cause error)         { o.signals.Load().cancel(cause) }
 func (o *ownership) forfeited() context.Context { return o.signals.Load().forfeited }
-func (o *ownership) forfeit(cause error)        { o.signals.Load().forfeit(cause) }
+
+func (o *ownership) forfeitLocked(cause error) {
+	current := o.signals.Load()
+	current.forfeitedAt = cmp.Or(current.forfeitedAt, now())
+	current.forfeit(cause)
+}
 
 // limitLocked makes the ownership expire with loss. The caller must signal the loss on time.
 func (o *ownership) limitLocked(limit time.Duration, loss *Error) {
@@ -104,7 +113,7 @@ func (o *ownership) loseLocked(loss *Error) {
 		if o.hold != nil {
 			loss = loss.about(o.hold.kind, o.hold.name)
 		}
-		o.forfeit(loss)
+		o.forfeitLocked(loss)
 		o.dismissLocked(loss)
 	}
 }

@@ -261,7 +261,11 @@ func TestAHandlerCanCloseItsClientAndIsStillAcknowledged(t *testing.T) {
 	c, q := s.NewClient(baton.Options{}), s.Client.Queue("q")
 	must(q.PushMany(ctx, []baton.NewJob{{Payload: "close"}, {Payload: "next"}}))(t)
 	stopped := async(func() error {
-		return baton.Work(ctx, c.Queue("q"), func(context.Context, *textJob) error { return c.Close() })
+		return baton.Work(ctx, c.Queue("q"), func(context.Context, *textJob) error {
+			go c.Close()
+			<-c.Closing()
+			return nil
+		})
 	})
 	is(t, receive(t, stopped), baton.ErrClosed)
 	equal(t, must(q.Stats(ctx))(t), baton.QueueStats{Available: 1})

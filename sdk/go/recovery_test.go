@@ -36,7 +36,7 @@ func failWith(err error) func(context.Context, *baton.Hold) error {
 func lost(code baton.LossCode) error { return &baton.Error{Kind: baton.ErrLost, Code: code} }
 
 func TestAnOutageErrorKeepsTheTermOnlyWithAGracePeriod(t *testing.T) {
-	_, s := start(t)
+	t.Parallel()
 	for name, err := range map[string]error{
 		"unavailable":     errDown,
 		"outcome unknown": baton.ErrOutcomeUnknown,
@@ -46,6 +46,7 @@ func TestAnOutageErrorKeepsTheTermOnlyWithAGracePeriod(t *testing.T) {
 	} {
 		for _, grace := range []time.Duration{0, time.Hour} {
 			t.Run(fmt.Sprint(name, ", grace ", grace), func(t *testing.T) {
+				_, s := start(t)
 				tokens := tokensAfter(t, s.NewClient(baton.Options{SessionGrace: grace}), failWith(err))
 				equal(t, tokens[0] == tokens[1], grace > 0)
 			})
@@ -53,15 +54,26 @@ func TestAnOutageErrorKeepsTheTermOnlyWithAGracePeriod(t *testing.T) {
 	}
 }
 
-func TestAnOutageErrorDoesNotFireTheLossSignal(t *testing.T) {
+func TestEachRunOfATermHasItsOwnHandle(t *testing.T) {
 	ctx, s := start(t)
-	var first context.Context
-	ok(t, s.NewClient(baton.Options{SessionGrace: time.Hour}).Lead(ctx, "e", "me", func(term context.Context, _ *baton.Hold) error {
+	var first, nested *baton.Hold
+	c := s.NewClient(baton.Options{SessionGrace: time.Hour})
+	ok(t, c.Lead(ctx, "e", "me", func(term context.Context, h *baton.Hold) error {
 		if first == nil {
-			first = term
+			first, nested = h, must(c.Lock(term, "nested"))(t)
 			return errDown
 		}
-		return first.Err()
+		equal(t, h.Token(), first.Token())
+		is(t, first.Context().Err(), context.Canceled)
+		equal(t, first.TimeLeft(), 0)
+		for _, err := range []error{
+			first.Check(), errorOf(first.Resume()), first.Put(ctx, "k", nil), first.Proclaim(ctx, "stale"),
+			first.HandOver(ctx, baton.Participant{Value: "next"}),
+		} {
+			isLost(t, err, baton.LossReleased)
+		}
+		ok(t, first.Release(ctx))
+		return errors.Join(h.Put(term, "k", nil), nested.Release(ctx))
 	}))
 }
 
@@ -69,7 +81,7 @@ func TestALeaderIsConfirmedBeforeItRunsAgain(t *testing.T) {
 	_, s := start(t)
 	p := newProxy(t, s)
 	p.set("/v1/session/watch", hang)
-	tokens := tokensAfter(t, p.client(t, baton.Options{TTL: time.Hour, SessionGrace: time.Hour}), func(_ context.Context, h *baton.Hold) error {
+	tokens := tokensAfter(t, p.client(t, baton.Options{SessionGrace: time.Hour}), func(_ context.Context, h *baton.Hold) error {
 		s.Revoke(h)
 		return errDown
 	})

@@ -60,7 +60,7 @@ func (h *Hold) release(timeout time.Duration) error {
 		return nil
 	}
 	// Nested holds can outlive this one.
-	h.forfeit(loss)
+	h.forfeitLocked(loss)
 	return loss
 }
 

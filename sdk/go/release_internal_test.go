@@ -6,7 +6,7 @@ func TestAnAcquisitionCarriesMorePendingReleasesThanOtherCalls(t *testing.T) {
 	names := []string{"a"}
 	s := &session{lease: t.Context()}
 	for id := range uint64(carriedMax + 1) {
-		s.pending = append(s.pending, &Hold{id: id + 1, names: names})
+		s.pending = append(s.pending, &Hold{holdState: &holdState{id: id + 1, names: names}})
 	}
 	c := &Client{sessions: []*session{s}}
 	if got := len(c.releasesOf(names)[0]["ids"].([]uint64)); got != 50_000 {

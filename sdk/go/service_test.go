@@ -2,6 +2,8 @@ package baton_test
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"testing"
@@ -48,6 +50,19 @@ func TestRegistrationsReturnAfterASessionLoss(t *testing.T) {
 	})
 	equal(t, must(c.Service("api").Find(ctx))(t)[0].Status, baton.StatusDraining)
 	equal(t, must(c.Group("g").Members(ctx))(t), map[string]string{"me": "v"})
+}
+
+func TestARefusedRegistrationRetriesAndFailsTheHealthCheckMeanwhile(t *testing.T) {
+	ctx, s := start(t)
+	p := newProxy(t, s)
+	c := p.client(t, baton.Options{})
+	must(c.Service("api").Register(ctx, baton.Instance{Address: "h:1"}))(t)
+	p.set("/v1/session/acquire", deny)
+	revokeSession(t, s, fmt.Sprint(c.SessionID()))
+	eventually(t, "the health check has the refusal", func() bool { return errors.Is(c.Health(ctx).Err, baton.ErrDenied) })
+	p.set("/v1/session/acquire", nil)
+	eventually(t, "the client is healthy", func() bool { return c.Health(ctx).Healthy })
+	equal(t, len(must(c.Service("api").Find(ctx))(t)), 1)
 }
 
 func TestAReplacedRegistrationStaysAway(t *testing.T) {

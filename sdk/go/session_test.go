@@ -16,6 +16,7 @@ import (
 
 	"baton.example/baton"
 	"baton.example/baton/batontest"
+	"baton.example/baton/internal/fixture"
 )
 
 func TestAHoldOutlastsItsTTLAndBrokenConnections(t *testing.T) {
@@ -198,13 +199,13 @@ func TestADeniedSessionNamesTheLock(t *testing.T) {
 	contains(t, err.Error(), `lock "deploy"`)
 }
 
-func TestAWaitersWarningIsLoggedWhenItChanges(t *testing.T) {
+func TestEachWarningIsLoggedOnce(t *testing.T) {
 	ctx, s := start(t)
 	must(s.Client.Lock(ctx, "a"))(t)
 	p, queued := newProxy(t, s), make(chan struct{})
 	p.once("/v1/session/watch", func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
 		<-queued
-		for _, warning := range []string{"first", "first", "", "second"} {
+		for _, warning := range []string{"first", "first", "", "first", "second"} {
 			fmt.Fprintf(w, `{"result": {"holds": [{"id": "1", "state": "WAITING", "warning": %q}]}}`, warning)
 		}
 	})
@@ -265,17 +266,20 @@ func TestASessionEndsIfItsWatchKeepsCrashing(t *testing.T) {
 	contains(t, h.Check().Error(), "watch task keeps failing")
 }
 
-func TestCloseLosesTheHoldsAndEndsAllCalls(t *testing.T) {
+func TestCloseSignalsABareHoldAndEndsAllCalls(t *testing.T) {
 	ctx, s := start(t)
-	c := s.Client
+	c := s.NewClient(baton.Options{TTL: time.Hour, CloseTimeout: time.Hour})
 	h := must(c.Lock(ctx, "a"))(t)
 	waiter := async(func() error { return errorOf(c.Lock(ctx, "a")) })
 	awaitLine(t, s, "a", 2)
 
-	ok(t, c.Close())
-	equal(t, len(line(t, s, "a")), 0)
-	is(t, context.Cause(h.Context()), baton.ErrLost)
+	closed := async(c.Close)
+	receive(t, h.Context().Done())
+	isLost(t, context.Cause(h.Context()), baton.LossReleased)
+	is(t, errorOf(s.Client.TryLock(ctx, "a")), baton.ErrBusy)
 	is(t, h.Release(ctx), baton.ErrLost)
+	ok(t, receive(t, closed))
+	equal(t, len(line(t, s, "a")), 0)
 	is(t, receive(t, waiter), baton.ErrClosed)
 	is(t, errorOf(c.Lock(ctx, "a")), baton.ErrClosed)
 	is(t, errorOf(c.Put(ctx, "k", nil)), baton.ErrClosed)
@@ -283,29 +287,43 @@ func TestCloseLosesTheHoldsAndEndsAllCalls(t *testing.T) {
 	ok(t, c.Close())
 }
 
-func TestCloseWaitsOnlyForTheBareHoldsOfOtherLiveGoroutines(t *testing.T) {
+func TestCloseLeavesAnUnreleasedHoldToExpire(t *testing.T) {
 	ctx, s := start(t)
-	c := s.NewClient(baton.Options{CloseTimeout: time.Hour})
-	ok(t, receive(t, async(func() error { return errorOf(c.Lock(ctx, "exited")) })))
-	acquired, proceed := make(chan struct{}), make(chan struct{})
-	request := async(func() error {
-		h, err := c.Lock(ctx, "live")
-		close(acquired)
-		if err != nil {
-			return err
-		}
-		<-proceed
-		return errors.Join(c.WithLock(ctx, "inner", nothing), h.Put(ctx, "k", nil), h.Release(ctx))
-	})
-	receive(t, acquired)
-	closed := async(func() error { return errors.Join(errorOf(c.Lock(ctx, "own")), c.Close()) })
-	receive(t, c.Closing())
-	is(t, receive(t, async(func() error { return errorOf(c.Lock(ctx, "late")) })), baton.ErrClosed)
+	lines, logger := newLog()
+	c := s.NewClient(baton.Options{TTL: time.Hour, CloseTimeout: 100 * time.Millisecond, Logger: logger})
+	// The hold is in use although its goroutine has exited.
+	ok(t, receive(t, async(func() error { return errorOf(c.Lock(ctx, "passed on")) })))
+	ok(t, c.Close())
+	equal(t, len(line(t, s, "passed on")), 1)
+	contains(t, receive(t, lines), "passed on")
+}
 
-	close(proceed)
-	ok(t, receive(t, request))
+func TestCloseServesARunBeforeItSignalsTheBareHolds(t *testing.T) {
+	ctx, s := start(t)
+	c := s.NewClient(baton.Options{TTL: time.Hour, CloseTimeout: time.Hour})
+	bare := must(c.Lock(ctx, "bare"))(t)
+	var closed <-chan error
+	ok(t, c.WithLock(ctx, "run", func(running context.Context, h *baton.Hold) error {
+		closed = async(c.Close)
+		receive(t, c.Closing())
+		is(t, errorOf(c.Lock(ctx, "late")), baton.ErrClosed)
+		is(t, errorOf(c.Lock(bare.Context(), "late")), baton.ErrClosed)
+		return errors.Join(c.WithLock(running, "inner", nothing), h.Put(ctx, "k", nil), bare.Check())
+	}))
+	receive(t, bare.Context().Done())
+	is(t, bare.Release(ctx), baton.ErrLost)
 	ok(t, receive(t, closed))
-	equal(t, len(line(t, s, "exited"))+len(line(t, s, "own")), 0)
+}
+
+func TestADirectCloseInsideARunTimesOutAndKeepsItsLock(t *testing.T) {
+	ctx, s := start(t)
+	c := s.NewClient(baton.Options{TTL: time.Hour, CloseTimeout: 100 * time.Millisecond})
+	is(t, c.WithLock(ctx, "a", func(running context.Context, _ *baton.Hold) error {
+		ok(t, c.Close())
+		is(t, context.Cause(running), baton.ErrLost)
+		equal(t, len(line(t, s, "a")), 1)
+		return nil
+	}), baton.ErrLost)
 }
 
 func TestCloseAbandonsAHungLeaderAtTheTimeout(t *testing.T) {
@@ -357,6 +375,7 @@ func TestManyHoldsShareFewGoroutinesAndConnectionsAndCloseLeavesNone(t *testing.
 	worker := async(func() error { return baton.Work(ctx, c.Queue("q"), acknowledge) })
 	awaitStats(ctx, t, c.Queue("q"), baton.QueueStats{IdleWorkers: 1})
 
+	fixture.ForgetBareHolds(c)
 	ok(t, c.Close())
 	is(t, receive(t, worker), baton.ErrClosed)
 	eventually(t, "the connections are closed", func() bool { return p.connections.Load() == 0 })

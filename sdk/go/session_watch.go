@@ -21,10 +21,8 @@ func (s *session) apply(update sessionUpdate) {
 	for _, status := range update.Holds {
 		if h := s.holds[status.ID]; h != nil {
 			h.applyLocked(status)
-			if status.State == "WAITING" && status.Warning != h.warning {
-				if h.warning = status.Warning; h.warning != "" {
-					warnings[h] = h.warning
-				}
+			if status.Warning != "" {
+				warnings[h] = status.Warning
 			}
 		}
 	}
@@ -33,7 +31,7 @@ func (s *session) apply(update sessionUpdate) {
 	}
 	s.unlock()
 	for h, warning := range warnings {
-		s.t.log.Warn("baton: "+warning, h.kind, h.name)
+		h.warn(warning)
 	}
 }
 

@@ -46,7 +46,7 @@ type listedShard struct {
 
 func newShardLocked(ctx context.Context, s *session, enclosing enclosure, listed listedShard, deadline instant) *Shard {
 	s.seeLocked(listed.Token)
-	hold := &Hold{name: listed.Shard, token: listed.Token, key: listed.Key}
+	hold := &Hold{holdState: &holdState{name: listed.Shard, token: listed.Token, key: listed.Key}}
 	shard := &Shard{hold: hold, period: s.period, syncedUntil: deadline}
 	hold.hold, hold.expiry, hold.expireLocked = hold, deadline, shard.expireLocked
 	hold.initLocked(ctx, s, enclosing)

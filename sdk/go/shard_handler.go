@@ -71,7 +71,7 @@ func (t *shardTerm) handle(shard *Shard, failure *string) {
 		*failure = w.judge(shard, printable(err))
 	}()
 	defer t.watchForHang(shard)()
-	w.g.c.tag.run(func() { err = w.handler(shard.ctx, shard) })
+	err = w.handler(shard.ctx, shard)
 }
 
 // watchForHang runs the stall timeout, and keeps a hung handler from holding on to a shard that it has lost. The caller must

@@ -213,6 +213,10 @@ func TestShardWorkerRefusesBadArguments(t *testing.T) {
 func TestShardHandlerCanCloseItsClient(t *testing.T) {
 	ctx, s := start(t)
 	c := newClient(t, baton.Options{Endpoints: []string{s.Endpoint}})
-	closeClient := func(context.Context, *baton.Shard) error { return c.Close() }
+	closeClient := func(ctx context.Context, _ *baton.Shard) error {
+		go c.Close()
+		<-ctx.Done()
+		return nil
+	}
 	ok(t, receive(t, async(func() error { return c.Shards("g", baton.ShardCount(1)).Run(ctx, baton.ShardWorker{}, closeClient) })))
 }

@@ -125,7 +125,8 @@ func (c *Client) OnState(onChange func(State)) (stop func()) {
 
 // Health is the result of [Client.Health].
 type Health struct {
-	// Healthy reports whether State is [StateConnected], and no worker has only hung handlers.
+	// Healthy reports whether State is [StateConnected], no worker has only hung handlers, and no
+	// candidate or registration is retrying after an error.
 	Healthy bool
 	State   State
 	// TimeLeft is the time until the session is lost unless a renewal succeeds.
@@ -149,7 +150,7 @@ func (c *Client) Health(ctx context.Context) Health {
 	state, left := c.stateAndTimeLeft()
 	switch {
 	case state == StateConnected:
-		err = c.hungWorker()
+		err = cmp.Or(c.hungWorker(), c.failingWork())
 		return Health{err == nil, state, left, err}
 	case state != StateAtRisk && c.stopping.Err() != nil:
 		err = closedError()

@@ -1,9 +1,7 @@
 package baton
 
 import (
-	"bytes"
 	"context"
-	"runtime"
 	"sync"
 )
 
@@ -44,34 +42,6 @@ func (g *taskGroup) close() {
 	g.closed = true
 	g.mu.Unlock()
 	g.running.Wait()
-}
-
-// goroutineID parses the header of a stack trace, "goroutine 7 [running]:", because the runtime has no accessor. Close has
-// no context, and promises three things that depend on the calling goroutine: it waits for a bare hold while the goroutine that
-// acquired it lives, it serves that goroutine's further acquisitions, and it does not wait for its own caller. Job and shard
-// handlers use a [stackTag] instead.
-func goroutineID() string {
-	var header [64]byte
-	return string(bytes.Fields(header[:runtime.Stack(header[:], false)])[1])
-}
-
-// liveGoroutines returns the IDs of all goroutines. It stops the world.
-func liveGoroutines() map[string]bool {
-	for size := 2048 * runtime.NumGoroutine(); ; size *= 4 {
-		stacks := make([]byte, size)
-		length := runtime.Stack(stacks, true)
-		if length == size {
-			continue
-		}
-		live := map[string]bool{}
-		for line := range bytes.Lines(stacks[:length]) {
-			if header, found := bytes.CutPrefix(line, []byte("goroutine ")); found {
-				id, _, _ := bytes.Cut(header, []byte(" "))
-				live[string(id)] = true
-			}
-		}
-		return live
-	}
 }
 
 // semaphore limits concurrency within the process. A context can interrupt the wait.

@@ -20,6 +20,7 @@ type transport struct {
 	auth       *authenticator
 	timeout    time.Duration
 	log        *slog.Logger
+	warnings   warnings
 	shortCalls semaphore
 	meetsFloor atomic.Bool  // set once checkFloor has passed
 	polls      atomic.Int32 // unary calls in progress in laneLong

@@ -163,7 +163,7 @@ func (w *worker) run(ctx context.Context) error {
 		cleanup *= 2
 	}
 	// The max guards against an overflow.
-	stopping, end, err := w.c.beginLoop(ctx, &activity{goroutine: goroutineID(), stopTime: max(w.grace, w.grace+cleanup)})
+	stopping, end, err := w.c.beginLoop(ctx, &activity{stopTime: max(w.grace, w.grace+cleanup)})
 	if err != nil {
 		return err
 	}

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"baton.example/baton"
+	"baton.example/baton/internal/fixture"
 )
 
 const processTimeout = time.Minute
@@ -82,8 +83,9 @@ func Start(t testing.TB, arguments ...string) *Server {
 	return s
 }
 
-// NewClient returns another client, which is closed when the test ends. It connects to this server unless options has
-// endpoints. It ignores the environment, whose credentials and certificates are meant for another cluster.
+// NewClient returns another client. When the test ends, the client is closed, and the holds that
+// the test has left are released. It connects to this server unless options has endpoints. It
+// ignores the environment, whose credentials and certificates are meant for another cluster.
 func (s *Server) NewClient(options baton.Options) *baton.Client {
 	s.t.Helper()
 	if len(options.Endpoints) == 0 {
@@ -99,6 +101,7 @@ func (s *Server) NewClient(options baton.Options) *baton.Client {
 			// A client that cannot reach a quorum would wait for its timeouts.
 			_ = post(s.control+"/heal", object{}, &struct{}{})
 		}
+		fixture.ForgetBareHolds(client)
 		_ = client.Close()
 	})
 	return client

@@ -29,7 +29,7 @@ type command struct {
 	PartOf                                         string `json:"part_of"`
 	Revision                                       int64
 	Shared, Election, Watch                        bool
-	Priority                                       *int
+	Priority, Limit                                *int
 	Parts                                          []string
 	Try, Blind, Linger, Replace, Echo              bool
 	Timeout                                        *int `json:"timeout_ms"`
@@ -62,9 +62,10 @@ type work struct {
 type driver struct {
 	client *baton.Client
 
-	mu      sync.Mutex
-	works   []*work
-	cancels map[int]context.CancelFunc
+	mu         sync.Mutex
+	works      []*work
+	cancels    map[int]context.CancelFunc
+	candidates map[int]*baton.Candidate
 }
 
 var errBoom = errors.New("boom")
@@ -89,7 +90,7 @@ var errorNames = []struct {
 
 func main() {
 	client, err := baton.New(baton.Options{})
-	d := &driver{client: client, cancels: map[int]context.CancelFunc{}}
+	d := &driver{client: client, cancels: map[int]context.CancelFunc{}, candidates: map[int]*baton.Candidate{}}
 	d.emit(withError(event{"event": "ready"}, err))
 	if err != nil {
 		return
@@ -162,6 +163,9 @@ func (d *driver) execute(ctx context.Context, c command, done event) error {
 		if c.BackgroundRelease {
 			options = append(options, baton.BackgroundRelease())
 		}
+		if c.Limit != nil {
+			return d.client.Semaphore(c.Name, *c.Limit).With(ctx, holdWork, options...)
+		}
 		return d.client.WithLock(ctx, c.Name, holdWork, options...)
 	case "acquire":
 		return d.acquire(ctx, c)
@@ -176,12 +180,18 @@ func (d *driver) execute(ctx context.Context, c command, done event) error {
 	case "check":
 		time.Sleep(milliseconds(c.Stall))
 		return d.work(c.Work).check()
+	case "step":
+		done["signalled"] = d.work(c.Work).hold.Context().Err() != nil
 	case "put":
 		return d.work(c.Work).put(ctx, c)
 	case "nest":
 		return d.nest(d.work(c.Work), c, done)
 	case "lead":
 		return d.client.Lead(ctx, c.Name, c.Value, holdWork)
+	case "candidate":
+		d.startCandidate(ctx, c)
+	case "leader":
+		return d.leader(ctx, c, done)
 	case "observe":
 		return d.observe(ctx, c)
 	case "config":
@@ -300,7 +310,12 @@ func (d *driver) nest(w *work, c command, done event) error {
 	}
 	result := make(chan error)
 	w.nested <- func() {
-		if c.Op = c.Run; c.Op != "" {
+		if c.Op = c.Run; c.Op == "close" {
+			// As in an application, a direct call would wait for this work.
+			go d.client.Close()
+			<-d.client.Closing()
+			result <- nil
+		} else if c.Op != "" {
 			result <- d.execute(ctx, c, done)
 		} else {
 			result <- d.client.WithLock(ctx, c.Name, func(context.Context, *baton.Hold) error { return nil })

@@ -167,10 +167,7 @@ func TestOnlyTheLeadersSchedulerRunsJobs(t *testing.T) {
 
 	// The follower may still be joining the wait queue, in which case the old leader wins again.
 	eventually(t, "the follower takes over after a loss", func() bool {
-		electorA.mu.Lock()
-		hold := electorA.hold
-		electorA.mu.Unlock()
-		if hold != nil {
+		if hold := electorA.candidate.Leadership(); hold != nil {
 			server.Revoke(hold)
 		}
 		return b.runs.Load() > 0 && electorA.skips.Load() > 0

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"sync"
 	"time"
 
 	"baton.example/baton"
@@ -40,7 +41,7 @@ func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 		return nil, fmt.Errorf("%w: minInterval is %v, but must not be negative", baton.ErrInvalid, l.minInterval)
 	}
 	name := "gocron/locks/" + escape(l.namespace) + "/" + escape(job)
-	hold, err := l.client.TryLock(ctx, name)
+	held, err := l.tryLock(ctx, name)
 	if err != nil {
 		return nil, err
 	}
@@ -48,11 +49,30 @@ func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 		// The permit is taken under the lock, so that a skipped run does not consume it.
 		err = l.client.RateLimiter(name, baton.Rate{Limit: 1, Period: l.minInterval}).TryAcquire(ctx, 1)
 	}
-	if err = errors.Join(err, hold.Check()); err != nil {
-		_ = hold.Release(ctx)
+	if err = errors.Join(err, held.hold.Check()); err != nil {
+		_ = held.Unlock(ctx)
 		return nil, err
 	}
-	return lock{hold}, nil
+	return held, nil
+}
+
+// tryLock holds the lock in a callback, so that a closing client waits for the job.
+func (l *Locker) tryLock(ctx context.Context, name string) (lock, error) {
+	acquired, failed := make(chan lock), make(chan error, 1)
+	go func() {
+		failed <- l.client.WithLock(ctx, name, func(_ context.Context, hold *baton.Hold) error {
+			unlocked := make(chan struct{})
+			acquired <- lock{hold, sync.OnceFunc(func() { close(unlocked) })}
+			<-unlocked
+			return nil
+		}, baton.Timeout(0))
+	}()
+	select {
+	case held := <-acquired:
+		return held, nil
+	case err := <-failed:
+		return lock{}, err
+	}
 }
 
 // escape turns any text into one non-empty segment of a name. A holder of "orders/42" would otherwise block "orders".
@@ -63,7 +83,14 @@ func escape(text string) string {
 	return url.PathEscape(text)
 }
 
-type lock struct{ hold *baton.Hold }
+type lock struct {
+	hold *baton.Hold
+	// leave ends the callback.
+	leave func()
+}
 
 // Unlock fails with [baton.ErrLost] if the lock was lost during the run.
-func (l lock) Unlock(ctx context.Context) error { return l.hold.Release(ctx) }
+func (l lock) Unlock(ctx context.Context) error {
+	defer l.leave()
+	return l.hold.Release(ctx)
+}
