@@ -8,16 +8,17 @@ import java.util.Optional;
  * A resource that clients hold: a lock, permits of a semaphore, or the leadership of an election. Instances are
  * immutable and cheap, and make no call until they are acquired. Waiters are served in FIFO order.
  *
- * <p>A hold belongs to the thread that acquired it, unless it is {@link #detached}. A wait that can never end, such as
- * one for a lock that the thread already holds, throws {@link DeadlockException}.
+ * <p>A wait that can never end, such as one for a lock that the thread already holds and has not {@link #detached},
+ * throws {@link DeadlockException}.
  *
  * <p>A hold depends on the holds that its thread already has, and on the thread's job or shard. Once one of them is
  * lost, so is the nested hold, and further acquisitions throw {@link LostException} until the lost hold is closed.
  */
 public sealed class Acquirable permits DistributedLock, DistributedSemaphore {
     final Context context;
-    final Json request;
     final HoldOptions options;
+    /** Changes only with a semaphore's limit. */
+    volatile Json request;
 
     /**
      * Work that runs under a hold and has a result.
@@ -65,14 +66,14 @@ public sealed class Acquirable permits DistributedLock, DistributedSemaphore {
         return new Acquirable(context, request, options.withBackgroundRelease());
     }
 
-    /** Returns a view whose holds belong to no thread, for handing them to other threads or to asynchronous code. */
+    /** Returns a view whose holds are outside the thread's nesting, for other threads or for asynchronous code. */
     public final Acquirable detached() {
         return new Acquirable(context, request, options.detached());
     }
 
     /** Waits for the resource without a timeout. Once the request has reached the cluster, it outlasts an outage. */
     public final Hold acquire() throws InterruptedException {
-        return acquisition(Clock.NEVER).run();
+        return new Hold(acquisition(Clock.NEVER).run());
     }
 
     /**
@@ -83,13 +84,13 @@ public sealed class Acquirable permits DistributedLock, DistributedSemaphore {
      * @throws UnavailableException if the cluster does not respond in time
      */
     public final Hold acquire(Duration timeout) throws InterruptedException {
-        return acquisition(Clock.nanos(timeout)).run();
+        return new Hold(acquisition(Clock.nanos(timeout)).run());
     }
 
     /** Acquires the resource if it is free. */
     public final Optional<Hold> tryAcquire() {
         try {
-            return Optional.of(Threads.uninterruptibly(acquisition(0)::run));
+            return Optional.of(new Hold(Threads.uninterruptibly(acquisition(0)::run)));
         } catch (BusyException e) {
             return Optional.empty();
         }
@@ -106,34 +107,34 @@ public sealed class Acquirable permits DistributedLock, DistributedSemaphore {
 
     /** Like {@link #call(Duration, Computation)}, without a timeout or a result. */
     public final <E extends Exception> void run(Action<E> work) throws E, InterruptedException {
-        perform(acquire(), withoutResult(work));
+        perform(acquisition(Clock.NEVER), withoutResult(work));
     }
 
     /** Like {@link #call(Duration, Computation)}, without a result. */
     public final <E extends Exception> void run(Duration timeout, Action<E> work) throws E, InterruptedException {
-        perform(acquire(timeout), withoutResult(work));
+        perform(acquisition(Clock.nanos(timeout)), withoutResult(work));
     }
 
     /** Like {@link #call(Duration, Computation)}, without a timeout. */
     public final <T, E extends Exception> T call(Computation<T, E> work) throws E, InterruptedException {
-        return perform(acquire(), work);
+        return perform(acquisition(Clock.NEVER), work);
     }
 
     /**
      * Acquires the resource, runs {@code work} in the calling thread, and releases the resource after the work has
-     * returned. A loss interrupts the work.
+     * returned. A loss interrupts the work. The end of the work completes {@link Hold#whenLost}, before the release.
      *
      * @throws BusyException if the timeout passes before the work starts
      * @throws LostException if the hold was lost, unless the work threw an exception other than InterruptedException
      */
     public final <T, E extends Exception> T call(Duration timeout, Computation<T, E> work)
             throws E, InterruptedException {
-        return perform(acquire(timeout), work);
+        return perform(acquisition(Clock.nanos(timeout)), work);
     }
 
     /** Returns the holders and waiters of all clients. For a lock with several names, it reads the first. */
     public final LockStatus status() {
-        return LockStatus.from(context.transport.read("/v1/line", Hold.resourceOf(request)));
+        return LockStatus.from(context.transport.read("/v1/line", HoldState.resourceOf(request)));
     }
 
     /**
@@ -142,16 +143,16 @@ public sealed class Acquirable permits DistributedLock, DistributedSemaphore {
      */
     public final List<LockStatus.Blocker> blockers() {
         // Not part of the status, because another record component would break record patterns.
-        return LockStatus.blockers(context.transport.read("/v1/line", Hold.resourceOf(request)));
+        return LockStatus.blockers(context.transport.read("/v1/line", HoldState.resourceOf(request)));
     }
 
     /** Completes {@link Hold#whenReleaseRequested} for the holders, and returns how many were asked. */
     public final int askToRelease(String reason) {
-        Json body = Hold.resourceOf(request).with("reason", reason);
+        Json body = HoldState.resourceOf(request).with("reason", reason);
         return (int) context.transport.write("/v1/ask-to-release", body).number("asked");
     }
 
-    private Acquisition acquisition(long timeout) {
+    final Acquisition acquisition(long timeout) {
         return new Acquisition(context, request, options, timeout);
     }
 
@@ -162,20 +163,33 @@ public sealed class Acquirable permits DistributedLock, DistributedSemaphore {
         };
     }
 
-    static <T, E extends Exception> T perform(Hold hold, Computation<T, E> work) throws E, InterruptedException {
-        try (hold) {
+    static <T, E extends Exception> T perform(Acquisition acquisition, Computation<T, E> work)
+            throws E, InterruptedException {
+        HoldState hold = acquisition.runForCallback();
+        try (Conclusion _ = () -> conclude(hold)) {
             hold.beginWork();
             try {
-                return work.call(hold);
+                return work.call(new Hold(hold));
             } catch (Throwable e) {
                 hold.failure = e;
                 if (e instanceof InterruptedException && hold.loss() != null) {
                     throw hold.knownLoss().about(hold);
                 }
                 throw e;
-            } finally {
-                hold.endWork();
             }
         }
+    }
+
+    private static void conclude(HoldState hold) {
+        hold.conclude();
+        if (hold.knownLoss() != null) {
+            throw hold.knownLoss().about(hold);
+        }
+    }
+
+    /** As a resource, it lets the work's own exception take precedence over a loss. */
+    private interface Conclusion extends AutoCloseable {
+        @Override
+        void close();
     }
 }

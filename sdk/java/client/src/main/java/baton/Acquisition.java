@@ -15,6 +15,8 @@ final class Acquisition {
     private final long limit;
 
     private long callDeadline;
+    private boolean forCallback;
+    private Runnable onAccepted = () -> {};
 
     /** Starts the clock of a request that waits for {@code timeout} nanoseconds, or only tries if that is 0. */
     Acquisition(Context context, Json request, HoldOptions options, long timeout) {
@@ -36,9 +38,22 @@ final class Acquisition {
         return response;
     }
 
-    Hold run() throws InterruptedException {
-        Observation observation = Hold.observe(context, Hook.Kind.ACQUIRE, request, 0);
-        Hold hold = null;
+    /** Sets an action that runs whenever the cluster has queued or granted the request. */
+    Acquisition onAccepted(Runnable action) {
+        onAccepted = action;
+        return this;
+    }
+
+    /** Like {@link #run}, for a hold that lasts as long as a callback. End it with {@link HoldState#conclude}. */
+    HoldState runForCallback() throws InterruptedException {
+        forCallback = true;
+        return run();
+    }
+
+    /** Acquires a bare hold or a registration. */
+    HoldState run() throws InterruptedException {
+        Observation observation = HoldState.observe(context, Hook.Kind.ACQUIRE, request, 0);
+        HoldState hold = null;
         try {
             hold = acquire();
             observation.end(Hook.Outcome.OK, null);
@@ -63,11 +78,11 @@ final class Acquisition {
         return error instanceof LostException ? Hook.Outcome.LOST : Hook.Outcome.ERROR;
     }
 
-    private Hold acquire() throws InterruptedException {
+    private HoldState acquire() throws InterruptedException {
         try {
             while (true) {
                 checkAllowed();
-                Hold hold = new Hold(context, context.session(callDeadline), request, null);
+                HoldState hold = new HoldState(context, context.session(callDeadline), request, null);
                 if (attempt(hold)) {
                     return hold;
                 }
@@ -90,7 +105,7 @@ final class Acquisition {
 
     /** Names the resource in a copy of the error, because callers share a failure to open the session. */
     private BatonException named(BatonException error, BiFunction<String, String, BatonException> create) {
-        String resource = Hold.describe(request);
+        String resource = HoldState.describe(request);
         String message = error.getMessage();
         return message.contains(resource) ? error : create.apply(message + " (" + resource + ")", error.reason());
     }
@@ -114,7 +129,7 @@ final class Acquisition {
     }
 
     /** Returns whether the hold was granted. Otherwise it has been ended, and a new ID or a new session is needed. */
-    private boolean attempt(Hold hold) throws InterruptedException {
+    private boolean attempt(HoldState hold) throws InterruptedException {
         Session session = hold.session;
         Json body = request.copy().with("session", session.id).with("parent", parent(session));
         // The ID is taken last, because it goes stale once enough later holds have ended.
@@ -129,11 +144,10 @@ final class Acquisition {
                 checkEnclosing();
             }
             awaitGrant(hold);
+            markInUse(hold);
             context.shutdown.removeWaiter(hold);
             if (hold.knownLoss() == Shutdown.CLOSING) {
                 throw new ClosedException("the client is closed");
-            } else if (options.nested()) {
-                hold.own();
             }
             hold.check();
             handedOver = true;
@@ -162,13 +176,21 @@ final class Acquisition {
         }
     }
 
+    private void markInUse(HoldState hold) {
+        if (forCallback) {
+            hold.expectWork();
+        } else if (HoldState.hasWaitQueue(request)) {
+            context.shutdown.addBare(hold);
+        }
+    }
+
     /** Sends the request, and waits until the hold is granted or lost. */
-    private void awaitGrant(Hold hold) throws InterruptedException {
+    private void awaitGrant(HoldState hold) throws InterruptedException {
         Period period = hold.session.period();
         if (noWait || Clock.until(deadline) <= 0 || !waitInQueue(hold)) {
             decide(hold);
         }
-        if (Hold.hasWaitQueue(request)) {
+        if (HoldState.hasWaitQueue(request)) {
             while (period != null && hold.loss() == null && period.cause() != null) {
                 period = hold.confirm(callDeadline, () -> hold.knownLoss() != null);
             }
@@ -177,7 +199,7 @@ final class Acquisition {
     }
 
     /** Returns false if the timeout passes in the wait queue. */
-    private boolean waitInQueue(Hold hold) throws InterruptedException {
+    private boolean waitInQueue(HoldState hold) throws InterruptedException {
         if (!ask(hold, false)) {
             return true;
         }
@@ -192,7 +214,7 @@ final class Acquisition {
     }
 
     /** Lets the server grant or end the request. The client may not have heard of a waiter's grant yet. */
-    private void decide(Hold hold) throws InterruptedException {
+    private void decide(HoldState hold) throws InterruptedException {
         try {
             if (ask(hold, true)) {
                 throw new UnavailableException("the cluster has queued a request that must not wait", "");
@@ -203,7 +225,7 @@ final class Acquisition {
     }
 
     /** Sends the request with the pending releases that are in its way. Returns whether the hold is waiting. */
-    private boolean ask(Hold hold, boolean mustNotWait) throws InterruptedException {
+    private boolean ask(HoldState hold, boolean mustNotWait) throws InterruptedException {
         List<Json> releases = context.releasesOf(hold.names);
         Json body = hold.acquireBody
                 .copy()
@@ -213,6 +235,7 @@ final class Acquisition {
         call.latest = limit;
         Json status = hold.session.runInterruptibly(call);
         hold.merge(status);
+        onAccepted.run();
         return !status.text("state").equals("HELD") && !status.text("state").equals("LOST");
     }
 
@@ -223,7 +246,7 @@ final class Acquisition {
         long parent = 0;
         for (Scope scope : Scope.current(context)) {
             // The server knows a shard's ownership under no hold ID.
-            if (scope.grant instanceof Hold hold
+            if (scope.grant instanceof HoldState hold
                     && hold.session == session
                     && hold.shard == null
                     && hold.isOwn()

@@ -39,7 +39,7 @@ final class Attempt {
         this.worker = worker;
         this.job = job;
         this.handler = handler;
-        context = job.context;
+        context = job.state.context;
         outcome = new JobOutcome(worker, job);
     }
 
@@ -124,7 +124,7 @@ final class Attempt {
             suspectStarted.complete(null);
             return true;
         } catch (LostException e) {
-            job.lose(e);
+            job.state.lose(e);
         } catch (BatonException e) {
             if (!call.isCancelled()) {
                 worker.report(job, e);
@@ -140,15 +140,15 @@ final class Attempt {
                 limitTo(job.timeLimit());
             }
             worker.task.enter();
-            job.nest();
-            job.beginWork();
+            job.state.nest();
+            job.state.beginWork();
             job.check();
             handler.handle(job);
             return null;
         } catch (Throwable e) {
             return e;
         } finally {
-            job.endWork();
+            job.state.endWork();
             cancelLimit();
         }
     }
@@ -175,7 +175,7 @@ final class Attempt {
 
     /** Adopts a time limit that an operator has extended. Returns whether there is one. */
     private boolean extend() {
-        if (job.scope.loss() != null) {
+        if (job.state.scope.loss() != null) {
             return false;
         }
         long asked = Clock.now();
@@ -191,7 +191,7 @@ final class Attempt {
             return false;
         }
         limitTo(Clock.until(asked + left));
-        return job.scope.loss() == null;
+        return job.state.scope.loss() == null;
     }
 
     private JobOutcome.Result timeOut() {
@@ -200,13 +200,13 @@ final class Attempt {
         if (hung != null) {
             overdue.setStackTrace(hung.getStackTrace());
         }
-        job.exceedLimit();
+        job.state.exceedLimit();
         Threads.LOG.log(Level.WARNING, overdue.getMessage(), overdue);
         return outcome.timeOut(overdue);
     }
 
     private JobOutcome.Result conclude(Throwable failure) {
-        LostException loss = job.knownLoss();
+        LostException loss = job.state.knownLoss();
         if (worker.task.isLost()) {
             // The server fences an acknowledgement against the claim, but not against the worker's enclosing holds.
             return outcome.giveBack();

@@ -46,7 +46,7 @@ public class BatonException extends RuntimeException {
         return isPermanent() || this instanceof QuotaExceededException;
     }
 
-    /** Returns whether a background task should give up, because a retry would fail in the same way. */
+    /** Returns whether a retry would fail in the same way, unless something else changes. */
     boolean isPermanent() {
         return this instanceof InvalidException
                 || this instanceof DeniedException

@@ -50,7 +50,7 @@ public final class Client implements AutoCloseable {
                 context, named("lock", name).with("also", List.of(also)), HoldOptions.NESTED, ownedLocks);
     }
 
-    /** Returns a semaphore. {@code limit} applies only if the semaphore has no limit yet. */
+    /** Returns a semaphore. If it already has another limit, that one applies, and the client logs a warning. */
     public DistributedSemaphore semaphore(String name, int limit) {
         return new DistributedSemaphore(
                 context,
@@ -167,7 +167,8 @@ public final class Client implements AutoCloseable {
 
     /**
      * Checks the session, and reports a failure in the result instead of throwing. Makes no call while a session lives.
-     * Otherwise it tries to open one within the timeout, so that a probe recovers without other traffic.
+     * Otherwise it tries to open one within the timeout, so that a probe recovers without other traffic. It also fails
+     * while a candidate, worker or registration retries after an error.
      */
     public Health health(Duration timeout) {
         return context.health(Clock.after(timeout));
@@ -186,22 +187,27 @@ public final class Client implements AutoCloseable {
      */
     public RunningWork beginWork(String name) {
         context.shutdown.admit();
-        return context.shutdown.begin(Objects.requireNonNull(name, "name"), null, false);
+        return context.shutdown.begin(Objects.requireNonNull(name, "name"), null);
     }
 
     /**
-     * Stops the workers and candidates, fails the waiters, and waits for running work: callbacks, handlers, and the
-     * holds of other live threads that are not detached. That work can still use the client. Then signals the loss of
-     * the remaining holds, releases them, and ends all threads and connections. Further calls only wait for the first.
+     * Stops the workers and candidates, fails the waiters, and waits for running work: callbacks, handlers and
+     * candidates' listeners. That work can still use the client. Then signals every other unreleased hold, waits up to
+     * one stop margin for its release, and ends all threads and connections. Further calls only wait for the first.
      *
-     * <p>Work that outlasts the {@linkplain Builder#closeTimeout close timeout} gets the loss signal, and its holds
-     * expire with the session.
+     * <p>It never releases a hold for the application. A hold that is still unreleased, or whose work outlasts the
+     * {@linkplain Builder#closeTimeout close timeout}, gets the loss signal and expires with the session.
      *
      * <p>Called from a callback, a handler or a listener, it returns at once and finishes in the background.
      */
     @Override
     public void close() {
         context.shutdown.close();
+    }
+
+    /** Called by the JUnit extension, through reflection, because it would be unsafe in an application. */
+    void forgetBareHolds() {
+        context.shutdown.forgetBareHolds();
     }
 
     private static Json named(String field, String name) {

@@ -19,8 +19,9 @@ final class Context {
     final Transport transport;
     final StateTracker states;
     final Shutdown shutdown = new Shutdown(this);
+    final Warnings warnings = new Warnings();
     final CallOrder<JobQueue.Pushed> pushOrder = new CallOrder<>();
-    /** Each returns an error while a worker is unhealthy. */
+    /** Each returns an error while some background work is unhealthy. */
     final Set<Supplier<Optional<BatonException>>> healthChecks = ConcurrentHashMap.newKeySet();
 
     private final ReentrantLock opening = new ReentrantLock();
@@ -122,7 +123,7 @@ final class Context {
         }
         SessionState state = state();
         return switch (state) {
-            case CONNECTED -> new Health(state, Clock.left(session.deadline()), checkWorkers());
+            case CONNECTED -> new Health(state, Clock.left(session.deadline()), checkBackgroundWork());
             case AT_RISK -> new Health(state, Clock.left(session.deadline()), Optional.of(transport.unavailable("")));
             case CLOSED -> new Health(state, Duration.ZERO, Optional.of(new ClosedException("the client is closed")));
             default ->
@@ -130,7 +131,7 @@ final class Context {
         };
     }
 
-    private Optional<BatonException> checkWorkers() {
+    private Optional<BatonException> checkBackgroundWork() {
         return healthChecks.stream().flatMap(check -> check.get().stream()).findFirst();
     }
 
@@ -141,7 +142,7 @@ final class Context {
     }
 
     /** Ends the session for good, as {@link Session#close} does. */
-    void closeSession(Set<Grant> inUse) {
+    void closeSession(Set<GrantState> inUse) {
         synchronized (this) {
             sessionsClosed = true;
             states.close();

@@ -29,6 +29,8 @@ public final class DistributedSemaphore extends Acquirable {
         context.transport.write(
                 "/v1/semaphore/limit",
                 Json.of("semaphore", request.text("semaphore")).with("limit", Arguments.positive("limit", limit)));
+        // Otherwise the next acquisition would warn of a different limit.
+        request = request.copy().with("limit", limit);
     }
 
     /**
@@ -38,7 +40,7 @@ public final class DistributedSemaphore extends Acquirable {
      */
     public boolean delete() {
         return context.transport
-                .write("/v1/semaphore/delete", Hold.resourceOf(request))
+                .write("/v1/semaphore/delete", HoldState.resourceOf(request))
                 .flag("deleted");
     }
 }

@@ -4,6 +4,7 @@ import java.time.Duration;
 import java.util.List;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.function.BiConsumer;
 import java.util.function.Consumer;
 
 /** A leader election. Candidates lead in order of priority, and then in FIFO order. */
@@ -50,13 +51,13 @@ public final class Election {
 
     /**
      * Campaigns in a background thread, and runs {@code lead} in each term. A loss interrupts {@code lead}, and the
-     * candidate campaigns again once it has returned. If {@code lead} ends without a loss, a handover or {@link
-     * Candidate#resign}, the candidate resigns and stops. After an outage error, even as the cause
-     * of another exception, it campaigns again instead.
+     * candidate campaigns again once it has returned. If {@code lead} returns without a loss, a handover or {@link
+     * Candidate#resign}, the candidate resigns and stops. If it throws, the candidate resigns after one stop margin,
+     * and {@linkplain Candidate campaigns again}.
      *
-     * <p>With a {@linkplain Client.Builder#sessionGrace grace period}, if {@code lead} ends during
-     * a suspension or throws an outage error, the candidate confirms the hold and runs {@code lead}
-     * again with the same token.
+     * <p>Each call gets its own handle, whose {@link Hold#whenLost} completes when the call ends. With a {@linkplain
+     * Client.Builder#sessionGrace grace period}, if {@code lead} ends during a suspension or throws an outage error,
+     * even as a cause, the candidate confirms the hold and runs {@code lead} again with the same token.
      */
     public Candidate run(String value, Acquirable.Action<Exception> lead) {
         return new Candidate(campaign(value), Objects.requireNonNull(lead, "lead"), null);
@@ -69,10 +70,18 @@ public final class Election {
 
     /**
      * Like {@link #candidate(String)}, and passes true to {@code onChange} when a term begins and false when it ends.
-     * The listener runs in the candidate's thread, so it should return quickly. Its exception is logged. A
-     * suspension ends a term, and the next one can have the same token.
+     * A suspension ends a term, and the next one can have the same token.
+     *
+     * <p>The calls run in order, in the candidate's thread. The end of the term interrupts a call with true, and an
+     * exception of that call ends the term. The candidate resigns only after the call with false has returned.
      */
     public Candidate candidate(String value, Consumer<Boolean> onChange) {
+        Objects.requireNonNull(onChange, "onChange");
+        return candidate(value, (leads, _) -> onChange.accept(leads));
+    }
+
+    /** Like {@link #candidate(String, Consumer)}, and also passes the term's handle to both calls. */
+    public Candidate candidate(String value, BiConsumer<Boolean, Hold> onChange) {
         return new Candidate(campaign(value), null, Objects.requireNonNull(onChange, "onChange"));
     }
 
@@ -93,10 +102,13 @@ public final class Election {
 
     /** Returns the current leader, if there is one. */
     public Optional<Leader> leader() {
-        return context.transport.read("/v1/line", Hold.resourceOf(request)).list("places", Json.class).stream()
+        return readHolder(context, request).map(Election::leaderOf);
+    }
+
+    static Optional<Json> readHolder(Context context, Json request) {
+        return context.transport.read("/v1/line", HoldState.resourceOf(request)).list("places", Json.class).stream()
                 .filter(place -> place.flag("holds"))
-                .findFirst()
-                .map(Election::leaderOf);
+                .findFirst();
     }
 
     /** Follows the leader. The watch may skip terms, and goes back only after a cluster reset or restore. */
@@ -104,12 +116,12 @@ public final class Election {
         return new Watch<>(
                 context,
                 "/v1/election/observe",
-                Hold.resourceOf(request),
+                HoldState.resourceOf(request),
                 message -> Optional.of(message).filter(m -> m.has("leader")).map(m -> leaderOf(m.object("leader"))),
                 listener);
     }
 
-    private static Leader leaderOf(Json place) {
+    static Leader leaderOf(Json place) {
         return new Leader(place.number("fencing_token"), place.text("value"), place.text("label"));
     }
 }

@@ -11,7 +11,7 @@ import java.util.Optional;
  * @param error why the client is not healthy, or empty if it is
  */
 public record Health(SessionState state, Duration timeLeft, Optional<BatonException> error) {
-    /** Returns whether the session is {@link SessionState#CONNECTED}, and no worker has only hung handlers. */
+    /** Returns whether the session is {@link SessionState#CONNECTED}, and no background work is failing or hung. */
     public boolean healthy() {
         return state == SessionState.CONNECTED && error.isEmpty();
     }

@@ -5,7 +5,7 @@ import java.time.Duration;
 /**
  * The settings of an acquisition that the server does not see.
  *
- * @param nested whether the hold belongs to the acquiring thread
+ * @param nested whether the hold is nested in the acquiring thread's work
  * @param maxHold maximum hold time in nanoseconds, or 0 for none
  * @param backgroundRelease whether closing the hold returns without waiting for the cluster
  */

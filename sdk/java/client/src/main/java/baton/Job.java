@@ -13,6 +13,8 @@ import java.util.concurrent.atomic.AtomicLong;
 
 /** A job that a worker has claimed. A loss interrupts its handler. */
 public final class Job extends Grant {
+    final GrantState state;
+
     private final JobPoller.Terms terms;
     final JobEffects effects = new JobEffects();
 
@@ -28,12 +30,12 @@ public final class Job extends Grant {
     private final Session.Member member = new Session.Member() {
         @Override
         public void lose(LostException cause) {
-            Job.this.lose(cause);
+            state.lose(cause);
         }
 
         @Override
         public void refresh() {
-            readClock();
+            state.readClock();
         }
 
         @Override
@@ -44,11 +46,31 @@ public final class Job extends Grant {
     private volatile long expiry = Clock.NEVER;
 
     Job(Context context, Session session, JobPoller.Terms terms, Json fields) {
-        super(context, session, "job " + fields.text("id") + " of queue \"" + terms.queue() + "\"");
+        state = new GrantState(context, session, "job " + fields.text("id") + " of queue \"" + terms.queue() + "\"") {
+            @Override
+            long deadline() {
+                return Math.min(super.deadline(), expiry);
+            }
+
+            @Override
+            void exceedLimit() {
+                revoke(overdue());
+            }
+        };
         this.terms = terms;
         this.fields = fields;
-        period = session.period();
+        state.period = session.period();
         session.see(fields.number("fencing_token"));
+    }
+
+    @Override
+    GrantState state() {
+        return state;
+    }
+
+    @Override
+    Run run() {
+        return state.run;
     }
 
     @Override
@@ -225,7 +247,9 @@ public final class Job extends Grant {
         Map<String, String> parent = headers();
         effects.addFollowUps(
                 queue,
-                jobs.stream().map(job -> job.encode(context, queue, parent)).toList());
+                jobs.stream()
+                        .map(job -> job.encode(state.context, queue, parent))
+                        .toList());
     }
 
     static byte[] payload(Json job) {
@@ -234,18 +258,18 @@ public final class Job extends Grant {
 
     /** Makes the session report a loss to this job, and stay open until {@link #detach}. */
     void attach() {
-        session.claims.add(claimKey(), this::revoke);
-        session.add(member);
+        state.session.claims.add(claimKey(), this::revoke);
+        state.session.add(member);
     }
 
     void detach() {
-        session.claims.remove(claimKey());
-        session.remove(member);
-        finish();
+        state.session.claims.remove(claimKey());
+        state.session.remove(member);
+        state.finish();
     }
 
     Observation observe() {
-        List<Hook> hooks = context.settings.hooks;
+        List<Hook> hooks = state.context.settings.hooks;
         return hooks.isEmpty()
                 ? Observation.NONE
                 : Observation.start(hooks, new Hook.Operation(Hook.Kind.JOB, "queue", queue(), token(), id()));
@@ -255,7 +279,9 @@ public final class Job extends Grant {
     void conclude() {
         effects.seal();
         progress.stop();
-        end();
+        state.run.end();
+        state.end();
+        state.awaitListeners();
     }
 
     /** Returns a request that names this claim. */
@@ -297,12 +323,7 @@ public final class Job extends Grant {
     /** Starts or moves the time limit. {@link #check} allows for {@code slack}, in which an extension can be found. */
     void expireIn(long nanos, long slack) {
         expiry = Clock.after(nanos);
-        setLimit(nanos + slack);
-    }
-
-    @Override
-    long deadline() {
-        return Math.min(super.deadline(), expiry);
+        state.setLimit(nanos + slack);
     }
 
     LostException overdue() {
@@ -310,14 +331,9 @@ public final class Job extends Grant {
         return new LostException(LostException.Code.TIME_LIMIT, "the job exceeded its time limit of " + millis + " ms");
     }
 
-    @Override
-    void exceedLimit() {
-        revoke(overdue());
-    }
-
     /** Signals a loss after which the handler cannot succeed. */
     private void revoke(LostException cause) {
         revoked.compareAndSet(Clock.NEVER, Clock.now());
-        lose(cause);
+        state.lose(cause);
     }
 }

@@ -23,7 +23,7 @@ final class JobOutcome {
     Result acknowledge() {
         try {
             // The server can refuse effects, which would fail the other acknowledgements of the same call.
-            if (job.effects.isEmpty() && job.knownLoss() == null && worker.outbox.acknowledge(job)) {
+            if (job.effects.isEmpty() && job.state.knownLoss() == null && worker.outbox.acknowledge(job)) {
                 return new Result(Hook.Outcome.OK, null);
             }
         } catch (BatonException e) {
@@ -81,12 +81,13 @@ final class JobOutcome {
         }
         report(error);
         return new Result(
-                loss != null || worker.task.isLost() ? Hook.Outcome.LOST : Hook.Outcome.CANCELLED, job.knownLoss());
+                loss != null || worker.task.isLost() ? Hook.Outcome.LOST : Hook.Outcome.CANCELLED,
+                job.state.knownLoss());
     }
 
     /** Returns the loss of the claim itself, as opposed to a signal that the worker has passed on. */
     private LostException ownLoss() {
-        LostException loss = job.knownLoss();
+        LostException loss = job.state.knownLoss();
         return loss == Attempt.STOPPING || worker.task.isLost() ? null : loss;
     }
 

@@ -48,7 +48,7 @@ final class JobPoller {
         task = worker.task;
     }
 
-    /** Polls until the worker is stopping, or until an error that a retry does not fix. */
+    /** Polls until the worker is stopping, or until an error that is not an outage. */
     void run() {
         try {
             while (worker.awaitSlot()) {
@@ -74,10 +74,11 @@ final class JobPoller {
     private void recover(BatonException error) {
         stopCombining();
         if (!task.isStopping()) {
-            worker.report(worker, error);
             if (error.isPermanent()) {
+                worker.reportLogged(error);
                 throw error;
             }
+            worker.report(worker, error);
         }
         task.pause();
     }
@@ -100,7 +101,12 @@ final class JobPoller {
             return List.of();
         }
         // The first call claims nothing, because the limit on attempts depends on the policy.
-        return terms == null ? claim(name, 0, 0) : claim(name, free, Call.POLL_MILLIS);
+        return terms == null ? claim(name, 0, 0) : claim(name, free, pollMillis());
+    }
+
+    /** A retry does not wait for a job, so that the health check recovers with the cluster's response. */
+    private long pollMillis() {
+        return task.retries.isFailing() ? 0 : Call.POLL_MILLIS;
     }
 
     private void stopCombining() {
@@ -172,9 +178,11 @@ final class JobPoller {
                 .map(route -> Json.of("queue", route.getKey())
                         .with("weight", route.getValue().weight()))
                 .toList();
-        Call call =
-                new Call("/v1/queue/select", Json.of("queues", queues).with("wait_ms", Call.POLL_MILLIS), Clock.NEVER);
-        return context.transport.run(task.track(call.longPoll(Clock.millis(Call.POLL_MILLIS))));
+        long wait = pollMillis();
+        Call call = new Call("/v1/queue/select", Json.of("queues", queues).with("wait_ms", wait), Clock.NEVER);
+        Json selected = context.transport.run(task.track(call.longPoll(Clock.millis(wait))));
+        task.retries.recover();
+        return selected;
     }
 
     /** Claims jobs, and starts an attempt for each. */
@@ -209,6 +217,7 @@ final class JobPoller {
     }
 
     private List<Attempt> start(Session session, String name, int most, Json response) {
+        task.retries.recover();
         terms = termsOf(name, response);
         List<Job> jobs = jobsOf(session, response);
         hasBacklog = most > 0 && jobs.size() == most;

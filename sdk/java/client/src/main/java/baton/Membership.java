@@ -4,8 +4,8 @@ import java.lang.System.Logger.Level;
 import java.util.concurrent.CompletableFuture;
 
 /**
- * A presence in a group or a service. After a lost session, it is restored by itself. It ends if another client
- * replaces or removes it.
+ * A presence in a group or a service. After a lost session, it is restored by itself, with retries after any error. It
+ * ends if another client replaces or removes it.
  */
 public sealed class Membership implements AutoCloseable permits Registration {
     final Context context;
@@ -14,7 +14,8 @@ public sealed class Membership implements AutoCloseable permits Registration {
 
     private final String description;
     private final CompletableFuture<LostException> lost = new CompletableFuture<>();
-    private volatile Hold hold;
+    private final Retries retries;
+    private volatile HoldState hold;
     private Json request;
     /** Whether a failed update of this client may have replaced the hold. */
     private boolean inDoubt;
@@ -24,20 +25,22 @@ public sealed class Membership implements AutoCloseable permits Registration {
     Membership(Context context, String description) {
         this.context = context;
         this.description = description;
+        retries = new Retries(context, description);
     }
 
     /** Acquires under a new ID and then releases the old one, so that other clients see no gap. */
-    final Hold publish(Json updated) {
+    final HoldState publish(Json updated) {
         synchronized (lock) {
-            Hold previous = hold;
+            HoldState previous = hold;
             if (wasReplaced()) {
                 throw previous.knownLoss().about(previous);
             } else if (closed) {
                 throw new ClosedException(description + " is closed");
             }
-            Hold next;
+            HoldState next;
             try {
-                next = Threads.uninterruptibly(new Acquirable(context, updated, HoldOptions.DETACHED)::acquire);
+                next = Threads.uninterruptibly(
+                        new Acquisition(context, updated, HoldOptions.DETACHED, Clock.NEVER)::run);
             } catch (BatonException e) {
                 inDoubt |= !e.isPermanent();
                 throw e;
@@ -45,7 +48,8 @@ public sealed class Membership implements AutoCloseable permits Registration {
             hold = next;
             request = updated;
             inDoubt = false;
-            next.whenLost().thenRun(context.threads.supervised(() -> recoverLater(next)));
+            retries.recover();
+            next.run.whenLost().thenRun(context.threads.supervised(() -> recoverLater(next)));
             if (previous != null) {
                 previous.release(Transport.ALLOWANCE);
             }
@@ -53,7 +57,7 @@ public sealed class Membership implements AutoCloseable permits Registration {
         }
     }
 
-    final Hold hold() {
+    final HoldState hold() {
         return hold;
     }
 
@@ -67,11 +71,11 @@ public sealed class Membership implements AutoCloseable permits Registration {
         return loss != null && loss.code() == LostException.Code.REPLACED && !inDoubt;
     }
 
-    private void recoverLater(Hold ended) {
+    private void recoverLater(HoldState ended) {
         context.threads.background(() -> recover(ended));
     }
 
-    private void recover(Hold ended) {
+    private void recover(HoldState ended) {
         synchronized (lock) {
             if (closed || hold != ended) {
                 return;
@@ -83,14 +87,23 @@ public sealed class Membership implements AutoCloseable permits Registration {
             } catch (BatonException e) {
                 Level level = e instanceof ClosedException ? Level.DEBUG : Level.WARNING;
                 Threads.LOG.log(level, "cannot restore " + description + ": " + e.getMessage());
-                if (!e.isPermanent() && !wasReplaced()) {
-                    context.threads.schedule(Task.RETRY_PAUSE, () -> recoverLater(ended));
+                if (!(e instanceof ClosedException) && !wasReplaced()) {
+                    context.threads.schedule(retryDelayAfter(e), () -> recoverLater(ended));
                     return;
                 }
             }
             closed = true;
+            retries.recover();
         }
         context.threads.complete(lost, ended.knownLoss().about(ended));
+    }
+
+    private long retryDelayAfter(BatonException error) {
+        if (Retries.isTransient(error)) {
+            return Task.RETRY_PAUSE;
+        }
+        retries.fail(error);
+        return retries.delay();
     }
 
     /** Returns a future that completes if the presence ends for good, other than by {@link #close}. */
@@ -103,6 +116,7 @@ public sealed class Membership implements AutoCloseable permits Registration {
     public final void close() {
         synchronized (lock) {
             closed = true;
+            retries.recover();
             hold.release(context.settings.timeout);
         }
     }

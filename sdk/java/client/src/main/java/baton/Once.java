@@ -64,7 +64,7 @@ public final class Once {
         if (stored.isPresent()) {
             return stored.get();
         }
-        return Acquirable.<byte[], E>perform(acquisition.run(), hold -> {
+        return Acquirable.<byte[], E>perform(acquisition, hold -> {
             Optional<byte[]> earlier = get();
             if (earlier.isEmpty()) {
                 earlier = replay(before.object("header").number("revision"), hold);
@@ -74,7 +74,9 @@ public final class Once {
                 return earlier.get();
             }
             byte[] result = Optional.ofNullable(task.call(hold)).orElse(new byte[0]);
-            hold.surrender("/v1/once/complete", Json.of("once", name).with("data", result));
+            hold.check();
+            hold.state.stopRun();
+            hold.state.surrender("/v1/once/complete", Json.of("once", name).with("data", result));
             return result;
         });
     }
@@ -89,7 +91,7 @@ public final class Once {
                 KeyValue kv = event.kv();
                 if (event.type() == KeyEvent.Type.PUT && kv.key().equals(prefix + "result")) {
                     return Optional.of(kv.bytes());
-                } else if (Arrays.equals(kv.stored.bytes("key"), hold.key()) && kv.revision() > hold.token()) {
+                } else if (Arrays.equals(kv.stored.bytes("key"), hold.state.key()) && kv.revision() > hold.token()) {
                     return Optional.empty();
                 }
             }

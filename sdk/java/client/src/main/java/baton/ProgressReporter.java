@@ -20,7 +20,7 @@ final class ProgressReporter {
         pending = Json.of("percent", Math.max(0, Math.min(100, percent)))
                 .with("message", Arguments.description(message == null ? "" : message));
         if (!sending && !stopped) {
-            job.context.threads.create("job-progress", this::sendAll).start();
+            job.state.context.threads.create("job-progress", this::sendAll).start();
             sending = true;
         }
     }
@@ -42,7 +42,7 @@ final class ProgressReporter {
     private boolean send(Json progress) {
         try {
             // Without a request ID, because a repeated write is harmless.
-            job.context.transport.run(job.context.transport.newCall(
+            job.state.context.transport.run(job.state.context.transport.newCall(
                     "/v1/queue/progress", job.claim().with("progress", progress)));
             return true;
         } catch (BatonException e) {

@@ -19,7 +19,7 @@ final class Releases {
     private final Context context;
     private final Session session;
     /** By ID, oldest first. Call no method of a hold under this object's monitor, which holds take under theirs. */
-    private final Map<Long, Hold> pending = new LinkedHashMap<>();
+    private final Map<Long, HoldState> pending = new LinkedHashMap<>();
 
     private final AtomicBoolean sending = new AtomicBoolean();
     /** Number of threads that wait for a release. */
@@ -31,7 +31,7 @@ final class Releases {
     }
 
     /** Adds a hold. Follow it with {@link #start} or {@link #await}. */
-    synchronized void add(long id, Hold hold) {
+    synchronized void add(long id, HoldState hold) {
         pending.put(id, hold);
     }
 
@@ -55,12 +55,12 @@ final class Releases {
         return pending.isEmpty();
     }
 
-    private synchronized Hold remove(long id) {
+    private synchronized HoldState remove(long id) {
         return pending.remove(id);
     }
 
     /** Waits for a release, until the deadline or while the session is live. An interrupt stays set. */
-    void await(Hold hold, long until) {
+    void await(HoldState hold, long until) {
         Period live = session.period();
         callers.incrementAndGet();
         try {
@@ -137,7 +137,7 @@ final class Releases {
         String failure = "the response lists no hold as released";
         try {
             for (Json released : session.run(call, span).list("released", Json.class)) {
-                Hold hold = remove(released.number("id"));
+                HoldState hold = remove(released.number("id"));
                 if (hold != null) {
                     hold.markReleased(released.has("lost") ? LostException.from(released.object("lost")) : null);
                     failure = null;

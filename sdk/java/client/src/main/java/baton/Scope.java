@@ -22,7 +22,7 @@ final class Scope {
     private static final ThreadLocal<Scope> INNERMOST = new ThreadLocal<>();
 
     /** Null for a task. */
-    final Grant grant;
+    final GrantState grant;
 
     private final Context context;
     private final String name;
@@ -40,7 +40,7 @@ final class Scope {
     private volatile LostException undone;
 
     /** Creates a scope outside the tree. {@code signal} must not block, and may be called more than once. */
-    Scope(Context context, String name, Grant grant, Consumer<LostException> signal) {
+    Scope(Context context, String name, GrantState grant, Consumer<LostException> signal) {
         this.context = context;
         this.name = name;
         this.grant = grant;
@@ -115,6 +115,11 @@ final class Scope {
     /** Makes this the calling thread's innermost scope. */
     void enter() {
         INNERMOST.set(this);
+    }
+
+    /** Keeps the holds that a task has left open from enclosing the next task of a pooled thread. */
+    static void leaveAll() {
+        INNERMOST.remove();
     }
 
     void markCallback() {

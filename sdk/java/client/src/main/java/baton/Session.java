@@ -43,7 +43,7 @@ final class Session {
     private final Threads threads;
     private final StateTracker states;
     /** The holds by ID, until they are released. */
-    private final Map<Long, Hold> holds = new ConcurrentHashMap<>();
+    private final Map<Long, HoldState> holds = new ConcurrentHashMap<>();
 
     /** The highest revision of the session's fencing tokens and renewals. */
     private final AtomicLong seen = new AtomicLong();
@@ -343,9 +343,8 @@ final class Session {
     /** Applies the changes that a renewal or the stream reports. */
     void apply(Json news) {
         for (Json status : news.list("holds", Json.class)) {
-            Hold hold = holds.get(status.number("id"));
+            HoldState hold = holds.get(status.number("id"));
             if (hold != null) {
-                hold.logWarning(status);
                 hold.merge(status);
             }
         }
@@ -424,7 +423,7 @@ final class Session {
     }
 
     /** Returns a new ID for a hold. */
-    synchronized long addHold(Hold hold) {
+    synchronized long addHold(HoldState hold) {
         holds.put(++lastHoldId, hold);
         return lastHoldId;
     }
@@ -512,13 +511,13 @@ final class Session {
     }
 
     /** Ends the session and releases its holds. If some are still in use, it leaves those to expire with the lease. */
-    void close(Set<Grant> inUse) {
+    void close(Set<GrantState> inUse) {
         stop(CLOSED);
         long until = Clock.after(Transport.SHORT);
         if (inUse.stream().noneMatch(grant -> grant.session == this)) {
             revoke(transport, id, until);
         } else {
-            holds.values().stream().filter(hold -> !inUse.contains(hold)).forEach(Hold::markReleasing);
+            holds.values().stream().filter(hold -> !inUse.contains(hold)).forEach(HoldState::markReleasing);
             releases.flush(until);
         }
     }

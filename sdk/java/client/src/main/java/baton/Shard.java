@@ -9,13 +9,14 @@ import java.util.concurrent.atomic.AtomicBoolean;
 /** An owned shard. A loss interrupts its handler. A handoff does not, so that the handler can finish its work. */
 public final class Shard {
     /** Never sent. It carries the token and the loss, and keeps a lost session from being closed under the handler. */
-    final Hold hold;
+    final HoldState hold;
     /** Completes with the reason for a loss that the server does not know of. Only a release then moves the shard. */
     final CompletableFuture<String> fault = new CompletableFuture<>();
     /** Whether the release has been queued, which may precede the end of a hung handler. */
     final AtomicBoolean released = new AtomicBoolean();
 
     private final String id;
+    private final Hold handle;
     // The hold's monitor guards these fields.
     private long deadline;
     private boolean handoff;
@@ -32,7 +33,9 @@ public final class Shard {
     Shard(Context context, Session session, String group, Json listed, long deadline) {
         id = listed.text("shard");
         this.deadline = deadline;
-        hold = new Hold(context, session, Json.of("lock", "baton.recipes/shards/" + group + "/owners/" + id), this);
+        Json request = Json.of("lock", "baton.recipes/shards/" + group + "/owners/" + id);
+        hold = new HoldState(context, session, request, this);
+        handle = new Hold(hold);
         hold.registerShard();
         hold.merge(Json.of("state", "HELD")
                 .with("fencing_token", listed.number("fencing_token"))
@@ -56,21 +59,21 @@ public final class Shard {
      * @throws HandoffException if the shard must move
      */
     public void check() {
-        hold.check();
+        handle.check();
         if (isStopping()) {
-            hold.check();
+            handle.check();
             throw new HandoffException(this + " is being handed off");
         }
     }
 
     /** Returns the time until the loss signal unless the ownership is extended, like {@link Grant#timeLeft}. */
     public Duration timeLeft() {
-        return hold.timeLeft();
+        return handle.timeLeft();
     }
 
     /** Runs a write to an external resource and reports it to {@code baton-chaos app}, like {@link Grant#effect}. */
     public <E extends Exception> boolean effect(String name, Effect<E> write) throws E {
-        return hold.effect(name, write);
+        return handle.effect(name, write);
     }
 
     long deadline() {
@@ -109,7 +112,7 @@ public final class Shard {
         }
     }
 
-    /** Waits for a handoff or a loss, and returns false if the timeout passes first. */
+    /** Waits for a handoff or the loss signal, and returns false if the timeout passes first. */
     public boolean awaitStop(Duration timeout) throws InterruptedException {
         return awaitStop(Clock.after(timeout));
     }
@@ -118,9 +121,9 @@ public final class Shard {
         return hold.waiters.await(until, this::isStopping);
     }
 
-    /** Returns a future that completes with the cause of a loss, like {@link Grant#whenLost}. */
+    /** Returns the loss signal, which also fires when the handler ends, like {@link Grant#whenLost}. */
     public CompletableFuture<LostException> whenLost() {
-        return hold.whenLost();
+        return handle.whenLost();
     }
 
     /** Writes a key, as {@link #write} does. */
@@ -135,12 +138,12 @@ public final class Shard {
 
     /** Applies fenced writes like {@link Hold#write}, also during a handoff. */
     public long write(Writes writes) {
-        return hold.write(writes);
+        return handle.write(writes);
     }
 
     boolean isStopping() {
         synchronized (hold.monitor) {
-            return handoff || hold.knownLoss() != null;
+            return handoff || hold.run.isSignalled();
         }
     }
 

@@ -84,7 +84,7 @@ final class ShardSync {
                     apply(response, call.sentAt + Clock.millis(response.number("safe_ms")), onGrant);
                     version = response.text("version");
                 } catch (BatonException e) {
-                    if (ShardWorker.isFinal(e)) {
+                    if (ShardWorker.isPermanent(e)) {
                         throw e;
                     } else if (!isDone()) {
                         pauseAfter(e);

@@ -14,8 +14,8 @@ import java.util.concurrent.atomic.AtomicReference;
 
 /**
  * A member of a shard group that runs a handler, in a thread of its own, for each shard it owns. It survives outages
- * and session losses. A handler that ends without being asked to is logged and reported to the server, which moves
- * its shard to another worker if possible.
+ * and session losses, and retries after a refusal. A handler that ends without being asked to is logged and
+ * reported to the server, which moves its shard to another worker if possible.
  */
 public final class ShardWorker implements AutoCloseable {
     /** How long a shard waits for a handler that has lost its ownership, before the worker gives the shard up. */
@@ -24,6 +24,8 @@ public final class ShardWorker implements AutoCloseable {
     private static final long HANDLER_CHECK_INTERVAL = Clock.millis(50);
     private static final LostException STOPPING =
             new LostException(LostException.Code.RELEASED, "the worker is stopping");
+    private static final LostException REJOINING =
+            new LostException(LostException.Code.RELEASED, "the worker has failed, and joins again");
     /** The client, group and ID of each running worker. */
     private static final Set<List<Object>> RUNNING = ConcurrentHashMap.newKeySet();
 
@@ -38,7 +40,7 @@ public final class ShardWorker implements AutoCloseable {
     private final Map<String, Thread> handlers = new ConcurrentHashMap<>();
 
     private final AtomicReference<Throwable> failure = new AtomicReference<>();
-    private volatile Hold membership;
+    private volatile HoldState membership;
 
     /** The settings of a worker. Not thread-safe. */
     public static final class Builder {
@@ -90,7 +92,7 @@ public final class ShardWorker implements AutoCloseable {
         registration = settings.registration.copy().with("id", id);
         this.handler = handler;
         stallTimeout = settings.stallTimeout;
-        task = new Task(context, "shard-worker");
+        task = new Task(context, "shard-worker", "worker \"" + id + "\" of " + group);
         // Two such workers would share the session, and therefore every ownership.
         if (!RUNNING.add(identity())) {
             throw new ConflictException("the client already runs worker \"" + id + "\" in " + group);
@@ -107,27 +109,27 @@ public final class ShardWorker implements AutoCloseable {
         return List.of(context, group.name, id);
     }
 
-    /** Returns whether an error ends the worker. */
-    static boolean isFinal(BatonException error) {
-        return error.isPermanent()
-                || error instanceof NotFoundException
-                || error instanceof ConflictException
-                || error instanceof QuotaExceededException
-                || error instanceof LostException lost && lost.code() == LostException.Code.REPLACED;
+    /** Returns whether an error is not the result of an outage. */
+    static boolean isPermanent(BatonException error) {
+        return !Retries.isTransient(error) || isReplacement(error);
+    }
+
+    private static boolean isReplacement(Throwable error) {
+        return error instanceof LostException lost && lost.code() == LostException.Code.REPLACED;
     }
 
     private void serve() {
         List<Thread> terms = new ArrayList<>();
         try {
             while (join()) {
-                Hold current = membership;
+                HoldState current = membership;
                 ShardSync sync = new ShardSync(context, current.session, group.name, id);
-                Thread term = context.threads.create("shard-sync", () -> follow(sync));
+                Thread term = context.threads.create("shard-sync", () -> follow(current, sync));
                 terms.removeIf(thread -> !thread.isAlive());
                 terms.add(term);
                 term.start();
                 LostException loss = Threads.uninterruptibly(() -> awaitLoss(current));
-                if (isFinal(loss)) {
+                if (isReplacement(loss)) {
                     fail(loss.about(current));
                 }
                 // Leaving first keeps the released shards from being granted to this worker again.
@@ -144,7 +146,7 @@ public final class ShardWorker implements AutoCloseable {
         }
     }
 
-    private static LostException awaitLoss(Hold hold) throws InterruptedException {
+    private static LostException awaitLoss(HoldState hold) throws InterruptedException {
         hold.waiters.await(Clock.NEVER, () -> hold.knownLoss() != null);
         return hold.knownLoss();
     }
@@ -153,10 +155,14 @@ public final class ShardWorker implements AutoCloseable {
     private boolean join() {
         Json request = Json.of("shard_group", group.name).with("worker", registration);
         while (!task.isStopping()) {
+            if (task.retries.isFailing()) {
+                task.pause(task.retries.delay());
+            }
             try {
                 context.transport.run(task.track(group.preparation()));
                 membership = Threads.uninterruptibly(
                         new Acquisition(context, request, HoldOptions.DETACHED, Clock.NEVER)::run);
+                task.retries.recover();
                 if (task.isStopping()) {
                     membership.lose(STOPPING);
                 }
@@ -164,8 +170,8 @@ public final class ShardWorker implements AutoCloseable {
             } catch (BatonException e) {
                 if (task.isStopping()) {
                     break;
-                } else if (isFinal(e)) {
-                    fail(e);
+                } else if (isPermanent(e)) {
+                    failOrRetry(e);
                 } else {
                     Threads.LOG.log(Level.WARNING, "cannot join " + group + ", retrying: " + e.getMessage());
                     task.pause();
@@ -175,11 +181,12 @@ public final class ShardWorker implements AutoCloseable {
         return false;
     }
 
-    private void follow(ShardSync sync) {
+    private void follow(HoldState member, ShardSync sync) {
         try {
             sync.run(shard -> start(sync, shard));
         } catch (RuntimeException | Error e) {
-            fail(e);
+            failOrRetry(e);
+            member.lose(REJOINING);
         }
         Threads.uninterruptibly(() -> {
             sync.awaitReleases();
@@ -193,6 +200,7 @@ public final class ShardWorker implements AutoCloseable {
             try {
                 error = own(sync, shard);
             } finally {
+                shard.hold.stopRun();
                 sync.finish(shard, error.isEmpty() ? shard.fault.getNow("") : error);
             }
         };
@@ -284,6 +292,15 @@ public final class ShardWorker implements AutoCloseable {
         }
     }
 
+    private void failOrRetry(Throwable error) {
+        if (task.isAwaited() || task.isStopping() || isReplacement(error)) {
+            fail(error);
+        } else {
+            task.log("has failed, and retries", error);
+            task.retries.fail(error);
+        }
+    }
+
     private void fail(Throwable error) {
         if (failure.compareAndSet(null, error)) {
             Threads.LOG.log(Level.ERROR, "worker \"" + id + "\" of " + group + " is stopping: " + error);
@@ -293,7 +310,7 @@ public final class ShardWorker implements AutoCloseable {
 
     private void stop() {
         task.stop();
-        Hold current = membership;
+        HoldState current = membership;
         if (current != null) {
             current.lose(STOPPING);
         }
@@ -305,7 +322,7 @@ public final class ShardWorker implements AutoCloseable {
     }
 
     /**
-     * Waits until the worker has stopped.
+     * Waits until the worker has stopped. Meanwhile, a refusal of the cluster stops it instead of being retried.
      *
      * @throws ExecutionException if the cluster refused the worker, another one with the same ID has replaced it, or an
      *     enclosing hold was lost

@@ -1,35 +1,37 @@
 package baton;
 
 import java.lang.System.Logger.Level;
-import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.TimeUnit;
+import java.util.stream.Collectors;
+import java.util.stream.Stream;
 
 /** Tracks a client's tasks, waiters and running work, and closes the client without releasing a hold that is in use. */
 final class Shutdown {
-    /** The dismissal of a waiter. */
+    /** The dismissal of a waiter or a bare hold. */
     static final LostException CLOSING = new LostException(LostException.Code.RELEASED, "the client is closing");
 
-    /** The wait polls, because nothing announces the end of a thread. */
+    /** The wait polls, because nothing announces a call of {@link System#exit}. */
     private static final long POLL_INTERVAL = Clock.millis(100);
 
     private final Context context;
     private final Set<Loop> workers = new HashSet<>();
     private final Set<Context.Stoppable> watches = new HashSet<>();
-    private final Map<Hold, Thread> waiters = new HashMap<>();
+    private final Map<HoldState, Thread> waiters = new HashMap<>();
     private final Map<Thread, Set<RunningWork>> work = new HashMap<>();
-    /** The threads that have called {@link #close}. */
-    private final Set<Thread> callers = new HashSet<>();
+    /** The holds that the application releases itself. */
+    private final Set<HoldState> bare = new HashSet<>();
     /** Has only the thread that keeps the JVM alive. The monitor would wake that thread after each job. */
     private final Waiters keepAlive = new Waiters();
 
     private boolean keepingAlive;
     private Thread closer;
-    private boolean finished;
+    private boolean runsOver;
+    private boolean releasesBareHolds;
 
     /** A worker or candidate, and the time that it may take to stop even if the close timeout is shorter. */
     record Loop(Runnable stop, long patience) {}
@@ -84,30 +86,30 @@ final class Shutdown {
 
     /** Throws during a shutdown, unless the calling thread has running work. */
     synchronized void admit() {
-        refuseIf(finished || closer != null && !work.containsKey(Thread.currentThread()));
+        refuseIf(runsOver || closer != null && !work.containsKey(Thread.currentThread()));
     }
 
-    synchronized void addWaiter(Hold hold) {
+    synchronized void addWaiter(HoldState hold) {
         admit();
         waiters.put(hold, Thread.currentThread());
     }
 
     /** Unlike an acquisition, the wait for a verdict ends with the shutdown even in running work. */
-    synchronized void addResumption(Hold hold) {
+    synchronized void addResumption(HoldState hold) {
         waiters.put(hold, null);
         if (closer != null) {
             hold.dismiss(CLOSING);
         }
     }
 
-    synchronized void removeWaiter(Hold hold) {
+    synchronized void removeWaiter(HoldState hold) {
         waiters.remove(hold);
     }
 
     /** Records work of the calling thread. */
-    synchronized RunningWork begin(String name, Grant grant, boolean bare) {
-        refuseIf(finished);
-        RunningWork begun = new RunningWork(this, name, grant, bare);
+    synchronized RunningWork begin(String name, GrantState grant) {
+        refuseIf(runsOver);
+        RunningWork begun = new RunningWork(this, name, grant);
         work.computeIfAbsent(begun.thread, thread -> new HashSet<>()).add(begun);
         return begun;
     }
@@ -120,6 +122,22 @@ final class Shutdown {
         }
     }
 
+    synchronized void addBare(HoldState hold) {
+        refuseIf(runsOver);
+        bare.add(hold);
+    }
+
+    synchronized void removeBare(HoldState hold) {
+        if (bare.remove(hold) && runsOver) {
+            notifyAll();
+        }
+    }
+
+    /** Lets {@link #close} release the bare holds. Only a test fixture knows that they are not in use. */
+    synchronized void forgetBareHolds() {
+        releasesBareHolds = true;
+    }
+
     private static void refuseIf(boolean closed) {
         if (closed) {
             throw new ClosedException("the client is closed");
@@ -129,17 +147,16 @@ final class Shutdown {
     void close() {
         Thread closing;
         synchronized (this) {
-            callers.add(Thread.currentThread());
             if (closer == null) {
                 stop();
             }
             closing = closer;
             // The closer waits for these threads, so they must not wait for the closer.
-            if (context.threads.includesCurrent() || isBusy(Thread.currentThread())) {
+            if (context.threads.includesCurrent() || work.containsKey(Thread.currentThread())) {
                 return;
             }
         }
-        context.threads.joinUnlessExiting(closing);
+        context.threads.joinUnlessExiting(closing, Clock.NEVER);
     }
 
     private void stop() {
@@ -155,65 +172,76 @@ final class Shutdown {
         keepAlive.wake();
     }
 
-    private boolean isBusy(Thread thread) {
-        return work.getOrDefault(thread, Set.of()).stream().anyMatch(each -> !each.bare || !callers.contains(thread))
-                && thread.isAlive()
-                && !Threads.isExiting(thread);
-    }
-
     private void finish() {
         long began = Clock.now();
-        List<RunningWork> running = Threads.uninterruptibly(() -> awaitWork(began));
-        Set<Grant> inUse = grantsUnder(running);
+        Threads.uninterruptibly(() -> awaitRuns(began));
+        long due = Clock.after(Math.min(signalBareHolds(), timeLeft(began)));
+        Threads.uninterruptibly(() -> awaitReleases(due));
         List<Context.Stoppable> stopped;
-        List<RunningWork> remaining = new ArrayList<>();
+        List<RunningWork> running;
+        List<HoldState> unreleased;
         synchronized (this) {
             stopped = List.copyOf(watches);
-            work.values().forEach(remaining::addAll);
+            running = work.values().stream().flatMap(Set::stream).toList();
+            unreleased = bareInUse().toList();
+            // A thread's later calls fail because the client is closed, and not because of these holds.
+            bare.forEach(hold -> hold.scope.end());
         }
         stopped.forEach(watch -> watch.stop().run());
-        // These holds are about to be released, so they enclose nothing that their threads do later.
-        remaining.stream()
-                .filter(each -> each.grant != null && !inUse.contains(each.grant))
-                .forEach(each -> each.grant.scope.end());
-        context.closeSession(inUse);
+        Stream<GrantState> underRuns =
+                running.stream().map(each -> each.grant).filter(grant -> grant != null && grant.isInUse());
+        context.closeSession(Stream.concat(underRuns, unreleased.stream()).collect(Collectors.toSet()));
+        warnOf(running, unreleased);
         if (running.isEmpty()) {
             stopped.forEach(watch -> watch.join().run());
-        } else {
-            List<String> names =
-                    running.stream().map(each -> each.name).sorted().toList();
-            Threads.LOG.log(Level.WARNING, "close() timed out, so the holds of this work will expire: " + names);
         }
         context.transport.close();
         context.threads.close(running.isEmpty());
     }
 
-    /** Waits for the workers and the running work, and returns the work that has outlasted the timeout. */
-    private synchronized List<RunningWork> awaitWork(long began) throws InterruptedException {
-        while (true) {
-            long timeout = workers.stream().mapToLong(Loop::patience).reduce(context.settings.closeTimeout, Math::max);
-            long left = timeout - (Clock.now() - began);
-            if (left <= 0 || workers.isEmpty() && work.keySet().stream().noneMatch(this::isBusy)) {
-                finished = true;
-                return work.keySet().stream()
-                        .filter(this::isBusy)
-                        .flatMap(thread -> work.get(thread).stream())
-                        .toList();
-            }
-            TimeUnit.NANOSECONDS.timedWait(this, Math.min(left, POLL_INTERVAL));
-        }
+    private synchronized long timeLeft(long began) {
+        long timeout = workers.stream().mapToLong(Loop::patience).reduce(context.settings.closeTimeout, Math::max);
+        return Math.max(0, timeout - (Clock.now() - began));
     }
 
-    /** Returns the grants of the work, and those that enclose it in other threads. */
-    private static Set<Grant> grantsUnder(List<RunningWork> running) {
-        Set<Grant> grants = new HashSet<>();
-        for (RunningWork each : running) {
-            if (each.grant != null && grants.add(each.grant)) {
-                each.grant.scope.enclosing().stream()
-                        .filter(scope -> scope.grant != null)
-                        .forEach(scope -> grants.add(scope.grant));
-            }
+    /** Waits for the workers and the running work, except for work that is in {@link System#exit} and never ends. */
+    private synchronized Void awaitRuns(long began) throws InterruptedException {
+        while (timeLeft(began) > 0
+                && !(workers.isEmpty() && work.keySet().stream().allMatch(Threads::isExiting))) {
+            TimeUnit.NANOSECONDS.timedWait(this, Math.min(timeLeft(began), POLL_INTERVAL));
         }
-        return grants;
+        runsOver = true;
+        return null;
+    }
+
+    /** Fails the remaining waiters, and signals the holds that the runs may have relied on. Returns their margin. */
+    private synchronized long signalBareHolds() {
+        waiters.keySet().forEach(hold -> hold.dismiss(CLOSING));
+        List<HoldState> unreleased = bareInUse().toList();
+        unreleased.forEach(hold -> hold.dismiss(CLOSING));
+        return unreleased.stream().mapToLong(hold -> hold.session.stopMargin).reduce(0, Math::max);
+    }
+
+    private synchronized Void awaitReleases(long due) throws InterruptedException {
+        while (Clock.until(due) > 0 && bareInUse().findAny().isPresent()) {
+            TimeUnit.NANOSECONDS.timedWait(this, Clock.until(due));
+        }
+        return null;
+    }
+
+    private Stream<HoldState> bareInUse() {
+        return releasesBareHolds ? Stream.empty() : bare.stream().filter(HoldState::isInUse);
+    }
+
+    private static void warnOf(List<RunningWork> running, List<HoldState> unreleased) {
+        String names = Stream.concat(
+                        running.stream().map(each -> each.name),
+                        unreleased.stream().map(String::valueOf))
+                .distinct()
+                .sorted()
+                .collect(Collectors.joining(", "));
+        if (!names.isEmpty()) {
+            Threads.LOG.log(Level.WARNING, "close() leaves these to expire, because they are still in use: " + names);
+        }
     }
 }

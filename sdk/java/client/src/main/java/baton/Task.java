@@ -4,14 +4,21 @@ import java.lang.System.Logger.Level;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
 
 /** The thread of a worker, candidate or watch, which runs until it is stopped or the client is closed. */
 final class Task {
     /** Pause before a background task retries after an error. */
     static final long RETRY_PAUSE = Clock.millis(500);
 
+    final Retries retries;
+
     private final Context context;
     private final String name;
+    private final String description;
+    /** Number of threads in {@link #await}. */
+    private final AtomicInteger awaiting = new AtomicInteger();
+
     private final CountDownLatch stopping = new CountDownLatch(1);
     private volatile Scope scope;
     private volatile Thread thread;
@@ -23,8 +30,14 @@ final class Task {
     }
 
     Task(Context context, String name) {
+        this(context, name, "the " + name);
+    }
+
+    Task(Context context, String name, String description) {
         this.context = context;
         this.name = name;
+        this.description = description;
+        retries = new Retries(context, description);
     }
 
     /** Starts a watch. */
@@ -38,12 +51,13 @@ final class Task {
         scope = new Scope(context, "the " + name, null, cause -> {
             if (failure == null) {
                 failure = cause;
-                Threads.LOG.log(Level.WARNING, "the " + name + " is stopping: " + cause.getMessage());
+                Threads.LOG.log(Level.WARNING, description + " is stopping: " + cause.getMessage());
             }
             owner.stop().run();
         });
         create(body, () -> {
             scope.end();
+            retries.recover();
             context.shutdown.forget(owner);
         });
         scope.attach();
@@ -71,11 +85,43 @@ final class Task {
     /** Records why the task ends, for {@link #await}. */
     void fail(Throwable cause) {
         failure = cause;
-        Threads.LOG.log(Level.ERROR, "the " + name + " has stopped", cause);
+        Threads.LOG.log(Level.ERROR, description + " has stopped", cause);
     }
 
-    /** Runs a loop, and restarts it after an unexpected failure. A BatonException or repeated failures end it. */
+    /** Returns whether a caller waits for the task's end, and can therefore be told of an error. */
+    boolean isAwaited() {
+        return awaiting.get() > 0;
+    }
+
+    void log(String event, Throwable error) {
+        boolean expected = error instanceof BatonException || error instanceof InterruptedException;
+        Threads.LOG.log(
+                Level.WARNING, description + " " + event + ": " + Threads.describe(error), expected ? null : error);
+    }
+
+    /** Runs a loop until it returns, and retries after each error that does not end the task. */
     void supervise(Runnable loop) {
+        for (Throwable error = attempt(loop); error != null; error = attempt(loop)) {
+            retries.fail(error);
+            if (!backOff(error)) {
+                return;
+            }
+        }
+    }
+
+    /** Waits for the retry delay after an error, or ends an awaited task with it. Returns whether to retry. */
+    boolean backOff(Throwable error) {
+        if (isAwaited()) {
+            fail(error);
+            return false;
+        }
+        log("has failed, and retries", error);
+        pause(retries.delay());
+        return !isStopping();
+    }
+
+    /** Restarts a loop after an unexpected failure. Returns a BatonException or a repeated failure, or else null. */
+    private Throwable attempt(Runnable loop) {
         Throwable[] last = {null};
         Runnable attempt = () -> {
             try {
@@ -89,9 +135,7 @@ final class Task {
             }
         };
         context.threads.supervised(attempt).run();
-        if (last[0] != null) {
-            fail(last[0]);
-        }
+        return last[0];
     }
 
     /** Nests the calling thread's next term, job or shard in this task, and not in a hold that the last one left. */
@@ -154,11 +198,17 @@ final class Task {
 
     /** The wait of a {@code close} method, which a shutdown hook may call. */
     void joinUnlessExiting() {
-        context.threads.joinUnlessExiting(thread);
+        joinUnlessExiting(Clock.NEVER);
+    }
+
+    /** Returns false if the deadline passes first. */
+    boolean joinUnlessExiting(long deadline) {
+        return context.threads.joinUnlessExiting(thread, deadline);
     }
 
     /** Waits for the thread, and throws what ended it, if anything. */
     void await() throws InterruptedException, ExecutionException {
+        awaiting.incrementAndGet();
         try {
             thread.join();
         } catch (InterruptedException e) {
@@ -168,6 +218,8 @@ final class Task {
             // The loss has interrupted an enclosing callback, which must not end before the work that is nested in it.
             joinUnlessExiting();
             Thread.currentThread().interrupt();
+        } finally {
+            awaiting.decrementAndGet();
         }
         if (failure != null) {
             throw new ExecutionException(failure);

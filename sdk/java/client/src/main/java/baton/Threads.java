@@ -29,16 +29,9 @@ final class Threads {
             new ScheduledThreadPoolExecutor(1, new ThreadPoolExecutor.DiscardPolicy());
     private final ExecutorService background = pool("background", 1);
     private final ThreadPoolExecutor cleanups = pool("cleanup", CLEANUPS_MAX);
-    private final ExecutorService callbacks = pool("callbacks", 1);
     private final ExecutorService listeners = pool("listeners", 1);
-    private final ExecutorService requests = new ThreadPoolExecutor(
-            0,
-            Integer.MAX_VALUE,
-            1,
-            TimeUnit.SECONDS,
-            new SynchronousQueue<>(),
-            task -> create("request", task),
-            (task, closed) -> task.run());
+    private final ExecutorService requests = elasticPool("request");
+    private final ExecutorService signals = elasticPool("signal");
 
     Threads(Supervisor supervisor) {
         this.supervisor = supervisor;
@@ -68,6 +61,18 @@ final class Threads {
                 size, size, 0, TimeUnit.SECONDS, new LinkedBlockingQueue<>(), (task, closed) -> task.run());
         staff(pool, name);
         return pool;
+    }
+
+    /** Returns a pool in which no task waits for another. */
+    private ExecutorService elasticPool(String name) {
+        return new ThreadPoolExecutor(
+                0,
+                Integer.MAX_VALUE,
+                1,
+                TimeUnit.SECONDS,
+                new SynchronousQueue<>(),
+                task -> create(name, task),
+                (task, closed) -> task.run());
     }
 
     /** A full heap can kill a pool's idle thread and prevent its replacement, which would strand the queued tasks. */
@@ -103,9 +108,22 @@ final class Threads {
         requests.execute(task);
     }
 
-    /** Completes a future on the callback thread, where its dependent actions then run. */
+    /** Runs the application's reaction to a signal. Virtual threads could wait for a carrier past the stop margin. */
+    void signal(Runnable reaction) {
+        signals.execute(() -> {
+            try {
+                reaction.run();
+            } finally {
+                Scope.leaveAll();
+            }
+        });
+    }
+
+    /** Completes a future in another thread, where its dependent actions then run. */
     <T> void complete(CompletableFuture<T> future, T value) {
-        callbacks.execute(supervised(() -> future.complete(value)));
+        if (!future.isDone()) {
+            signal(supervised(() -> future.complete(value)));
+        }
     }
 
     /** Calls listeners and hooks in order, in a thread of their own, so that a slow one delays no loss signal. */
@@ -127,7 +145,7 @@ final class Threads {
         background.shutdown();
         cleanups.shutdown();
         requests.shutdown();
-        callbacks.shutdown();
+        signals.shutdown();
         listeners.shutdown();
         long deadline = Clock.after(join ? JOIN_TIMEOUT : 0);
         threads.forEach(thread -> join(thread, deadline));
@@ -140,13 +158,18 @@ final class Threads {
     /**
      * Like {@link #join}, but gives up once a callback has called {@link System#exit}. That call never returns, and
      * waits for the shutdown hooks, so a hook that waited for the callback would keep the JVM and its holds alive.
+     * Returns false if the deadline passes first.
      */
-    void joinUnlessExiting(Thread thread) {
+    boolean joinUnlessExiting(Thread thread, long deadline) {
         do {
-            join(thread, Clock.after(EXIT_CHECK_INTERVAL));
+            if (Clock.until(deadline) <= 0) {
+                return false;
+            }
+            join(thread, Math.min(deadline, Clock.after(EXIT_CHECK_INTERVAL)));
         } while (thread.isAlive()
                 && thread != Thread.currentThread()
                 && threads.stream().noneMatch(Threads::isExiting));
+        return true;
     }
 
     /** Returns the class and the message of an application's exception, whose methods may throw. */

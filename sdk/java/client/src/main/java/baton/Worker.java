@@ -19,8 +19,8 @@ import java.util.function.Consumer;
 import java.util.function.Supplier;
 
 /**
- * Claims and runs the jobs of one or more queues. It survives outages and lost sessions, and stops by itself only if
- * the cluster refuses its requests or an enclosing hold is lost. While it runs, it keeps the JVM alive.
+ * Claims and runs the jobs of one or more queues. It survives outages and lost sessions, and retries if the cluster
+ * refuses its requests. It stops by itself only if an enclosing hold is lost. While it runs, it keeps the JVM alive.
  */
 public final class Worker implements AutoCloseable {
     private static final Duration DEFAULT_GRACE = Duration.ofSeconds(30);
@@ -200,7 +200,7 @@ public final class Worker implements AutoCloseable {
         grace = Objects.requireNonNullElse(options.grace, hooked ? SIGNAL_GRACE : DEFAULT_GRACE);
         onError = options.onError;
         pool = context.threads.pool("job", concurrency);
-        task = new Task(context, "worker");
+        task = new Task(context, "worker", description);
         deliveries = new Deliveries(context);
         outbox = new Outbox(running);
         poller = new JobPoller(this, context, routes, options.attempts, options.timeLimit);
@@ -359,14 +359,14 @@ public final class Worker implements AutoCloseable {
 
     private void endGrace() {
         synchronized (running) {
-            running.forEach(attempt -> attempt.job.dismiss(Attempt.STOPPING));
+            running.forEach(attempt -> attempt.job.state.dismiss(Attempt.STOPPING));
         }
         deliveries.limit();
         context.threads.schedule(GIVE_UP_TIMEOUT.toNanos(), () -> givenUp.complete(null));
     }
 
     /**
-     * Waits until the worker has stopped.
+     * Waits until the worker has stopped. Meanwhile, a refusal of the cluster stops it instead of being retried.
      *
      * @throws ExecutionException if it stopped because the cluster refused its requests, or an enclosing hold was lost
      */

@@ -61,7 +61,7 @@ class AttemptTest {
     }
 
     private static void loseSession(Job job) {
-        job.session.end(new LostException(LostException.Code.RENEWAL_FAILED, "test"));
+        job.state.session.end(new LostException(LostException.Code.RENEWAL_FAILED, "test"));
     }
 
     @Test

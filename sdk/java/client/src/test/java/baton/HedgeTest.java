@@ -242,7 +242,7 @@ class HedgeTest {
         first.respond("session/release", error("UNAVAILABLE"));
         Hold hold = (waits ? client.lock("a") : client.lock("a").backgroundRelease()).acquire();
         hold.close();
-        while (!hold.isReleased()) {
+        while (!hold.state.isReleased()) {
             Thread.sleep(10);
         }
         assertEquals(waits, hasMoved());

@@ -148,7 +148,7 @@ class OutageTest {
     void aLostSessionReleasesEachHoldOnceItsWorkHasStopped() throws Exception {
         client.lock("running").detached().acquire();
         Hold stopped = client.lock("stopped").acquire();
-        stopped.session.end(LOSS);
+        stopped.state.session.end(LOSS);
         assertThrows(LostException.class, stopped::close);
         cluster.awaitRequests("session/release", 1);
         assertEquals(List.of(2L), cluster.ids("release"));
@@ -186,7 +186,7 @@ class OutageTest {
     @Test
     void aShardTakesNoHoldId() throws Exception {
         Hold first = client.lock("a").acquire();
-        new Shard(first.context, first.session, "g", Json.of("shard", "0"), Clock.NEVER);
+        new Shard(first.state.context, first.state.session, "g", Json.of("shard", "0"), Clock.NEVER);
         client.lock("b").acquire();
         assertEquals(List.of(1L, 2L), cluster.ids("acquire"));
     }

@@ -71,7 +71,7 @@ class RecoveryTest {
     private List<Long> runsAfter(Acquirable.Action<Exception> first) throws Exception {
         List<Long> runs = new ArrayList<>();
         Candidate candidate = client.election("e").run("", term -> {
-            runs.add(term.id());
+            runs.add(term.state.id());
             if (runs.size() == 1) {
                 first.run(term);
             }
@@ -145,13 +145,12 @@ class RecoveryTest {
     }
 
     @Test
-    void anotherErrorOfAValidTermEndsTheCampaign() {
+    void anotherErrorOfAValidTermEndsAnAwaitedCampaign() {
         Exception error = new IllegalStateException();
         error.initCause(new IllegalStateException(error));
+        Candidate candidate = client.election("e").run("", failWith(error));
         assertEquals(
-                error,
-                assertThrows(ExecutionException.class, () -> runsAfter(failWith(error)))
-                        .getCause());
+                error, assertThrows(ExecutionException.class, candidate::await).getCause());
     }
 
     @Test
@@ -181,7 +180,7 @@ class RecoveryTest {
 
     @Test
     void aLateResponseToAWorkersOutcomeCountsWhileTheSessionIsNotConnected() throws Exception {
-        Context context = suspendedHold().context;
+        Context context = suspendedHold().state.context;
         MockCluster.hedgeAfter(Duration.ofMillis(100), client);
         cluster.respond("queue/acknowledge", late(OK));
         Call call = new Call("/v1/queue/acknowledge", new Json(), Clock.NEVER).write();

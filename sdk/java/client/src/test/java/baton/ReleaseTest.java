@@ -105,7 +105,7 @@ class ReleaseTest {
         });
         Hold hold = client.lock("a").acquire();
         cluster.awaitRequests("session/renew", 1);
-        hold.release(0);
+        hold.state.release(0);
         assertEquals(List.of("1"), carried.get());
     }
 
@@ -144,14 +144,16 @@ class ReleaseTest {
     }
 
     @Test
-    void aCloseThatTimesOutReleasesOnlyTheUnusedHolds() throws Exception {
+    void aCloseThatTimesOutReleasesOnlyTheRegistrations() throws Exception {
         CompletableFuture<Void> running = new CompletableFuture<>();
         CompletableFuture<Void> done = new CompletableFuture<>();
         inThread(() -> client.lock("a").call(hold -> running.complete(null) ? done.join() : null));
         running.get();
         client.lock("b").detached().acquire();
+        client.group("g").join("member", "");
         client.close();
-        assertEquals(List.of(2L), cluster.ids("release").stream().distinct().toList());
+        assertEquals(List.of(3L), cluster.ids("release").stream().distinct().toList());
+        assertEquals(List.of(), cluster.ids("close"));
         done.complete(null);
     }
 
@@ -174,7 +176,7 @@ class ReleaseTest {
         });
         FutureTask<Boolean> release = new FutureTask<>(() -> {
             hold.close();
-            return Thread.interrupted() && hold.isReleased();
+            return Thread.interrupted() && hold.state.isReleased();
         });
         Thread thread = Thread.ofVirtual().start(release);
         cluster.awaitRequests("session/release", 1);

@@ -102,13 +102,13 @@ class SessionTest {
         AtomicBoolean heldMeanwhile = new AtomicBoolean(true);
         try (MockServer server = server(60_000, "surrender", () -> {
                     heldMeanwhile.set(term.join().isHeld());
-                    term.join().merge(Json.of("state", "LOST"));
+                    term.join().state.merge(Json.of("state", "LOST"));
                     return response(200, "{}");
                 });
                 Client client = clientOf(server).build()) {
             term.complete(client.election("e").campaign("").acquire());
-            term.join().surrender("/v1/session/surrender", new Json());
-            assertTrue(!heldMeanwhile.get() && term.join().knownLoss() == null);
+            term.join().state.surrender("/v1/session/surrender", new Json());
+            assertTrue(!heldMeanwhile.get() && term.join().state.knownLoss() == null);
         }
     }
 
@@ -117,7 +117,8 @@ class SessionTest {
         try (MockServer server = server(60_000, "surrender", () -> error("INTERNAL"));
                 Client client = clientOf(server).build()) {
             Hold term = client.election("e").campaign("").acquire();
-            assertThrows(OutcomeUnknownException.class, () -> term.surrender("/v1/session/surrender", new Json()));
+            assertThrows(
+                    OutcomeUnknownException.class, () -> term.state.surrender("/v1/session/surrender", new Json()));
             assertThrows(LostException.class, term::close);
         }
     }
@@ -134,7 +135,7 @@ class SessionTest {
     }
 
     @Test
-    void aCandidateSurvivesAnErrorOfItsLoopButNotOneOfItsCallback() throws Exception {
+    void anAwaitedCandidateSurvivesAnErrorOfItsLoopButNotOneOfItsCallback() throws Exception {
         AtomicInteger terms = new AtomicInteger();
         Error own = new AssertionError();
         try (MockServer server = server(60_000, "acquire", () -> HELD);
@@ -145,13 +146,14 @@ class SessionTest {
                 }
                 // The signal of the loss fails here, and once more when the candidate resigns.
                 AtomicInteger signals = new AtomicInteger();
-                Scope failing = new Scope(term.context, "", null, cause -> {
+                Scope failing = new Scope(term.state.context, "", null, cause -> {
                     if (signals.incrementAndGet() <= 2) {
                         throw new InternalError();
                     }
                 });
                 failing.attach();
-                assertThrows(InternalError.class, () -> term.lose(new LostException(LostException.Code.RELEASED, "")));
+                assertThrows(
+                        InternalError.class, () -> term.state.lose(new LostException(LostException.Code.RELEASED, "")));
             });
             assertEquals(
                     own,
@@ -208,11 +210,12 @@ class SessionTest {
                 Client client = clientOf(server).build()) {
             Hold hold = client.lock("a").acquire();
             // The first signal of the loss fails, so close() repeats it and fails before it sends the release.
-            Scope failing = new Scope(hold.context, "", null, cause -> {
+            Scope failing = new Scope(hold.state.context, "", null, cause -> {
                 throw new InternalError();
             });
             failing.attach();
-            assertThrows(InternalError.class, () -> hold.lose(new LostException(LostException.Code.RELEASED, "")));
+            assertThrows(
+                    InternalError.class, () -> hold.state.lose(new LostException(LostException.Code.RELEASED, "")));
             assertThrows(InternalError.class, hold::close);
             failing.end();
             while (server.ids("release").isEmpty()) {
@@ -270,12 +273,13 @@ class SessionTest {
     }
 
     @Test
-    void aWarningIsLoggedWhenItChangesEvenIfTheLoggerFails() throws Exception {
+    void eachWarningIsLoggedOnceEvenIfTheLoggerFails() throws Exception {
         String waiting = "{'holds':[{'id':1,'state':'WAITING','warning':'%s'}]}";
         String news = MockServer.stream(
                 waiting.formatted("key a/1"),
                 waiting.formatted("key a/1"),
                 waiting.formatted("key a/2"),
+                waiting.formatted("key a/1"),
                 "{'holds':[{'id':1,'state':'HELD'}]}");
         CompletableFuture<String> stream = new CompletableFuture<>();
         List<String> logged = new CopyOnWriteArrayList<>();
@@ -293,11 +297,25 @@ class SessionTest {
                     default -> response(200, "{'session':'1','ttl_ms':60000,'safe_ms':60000}");
                 });
                 Client client = clientOf(server).build()) {
-            client.lock("a").acquire();
+            client.lock("a").backgroundRelease().acquire().close();
         } finally {
             logger.setFilter(null);
         }
-        assertEquals(List.of("waiting for lock \"a\": key a/1", "waiting for lock \"a\": key a/2"), logged);
+        assertEquals(
+                List.of("lock \"a\": key a/1", "lock \"a\": key a/2"),
+                logged.stream().filter(line -> line.contains("key")).toList());
+    }
+
+    @Test
+    void aSemaphoreRequestsTheLimitThatItHasSet() throws Exception {
+        try (MockServer server = server(60_000, "acquire", () -> HELD);
+                Client client = clientOf(server).build()) {
+            DistributedSemaphore semaphore = client.semaphore("s", 1);
+            semaphore.setLimit(2);
+            semaphore.run(_ -> {});
+            assertEquals(
+                    2, server.requestsTo("/v1/session/acquire").get(0).body().number("limit"));
+        }
     }
 
     @Test

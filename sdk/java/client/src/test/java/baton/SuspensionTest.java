@@ -86,7 +86,7 @@ class SuspensionTest {
         assertEquals(List.of(1L, 1L), cluster.ids("acquire"));
         CompletableFuture<LostException> after = hold.whenLost();
         assertFalse(after.isDone());
-        hold.merge(Json.of("state", "LOST"));
+        hold.state.merge(Json.of("state", "LOST"));
         after.get();
     }
 
@@ -221,7 +221,22 @@ class SuspensionTest {
         assertFalse(changes.take() || candidate.isLeader());
         heal();
         assertTrue(changes.take());
-        assertEquals(term, candidate.awaitLeadership());
+        assertEquals(term.state.id(), candidate.awaitLeadership().state.id());
+    }
+
+    @Test
+    void theHandleOfAnEarlierRunStaysEndedAndCannotReleaseTheTerm() throws Exception {
+        Candidate candidate = client.election("e").candidate("");
+        Hold first = candidate.awaitLeadership();
+        suspend();
+        heal();
+        Hold second = candidate.awaitLeadership();
+        assertLost(Code.RELEASED, first::resume);
+        assertLost(Code.RELEASED, () -> first.put("k", "v"));
+        assertTrue(first.whenLost().isDone() && first.timeLeft().isZero());
+        first.close();
+        second.check();
+        assertFalse(second.whenLost().isDone());
     }
 
     @Test
@@ -231,7 +246,7 @@ class SuspensionTest {
         suspend();
         candidate.resign();
         heal();
-        assertTrue(candidate.awaitLeadership().id() > term.id());
+        assertTrue(candidate.awaitLeadership().state.id() > term.state.id());
     }
 
     @Test

@@ -2,8 +2,8 @@ package baton.driver;
 
 import baton.Acquirable;
 import baton.BatonException;
+import baton.Candidate;
 import baton.Client;
-import baton.DistributedLock;
 import baton.Election;
 import baton.Grant;
 import baton.Hold;
@@ -48,6 +48,7 @@ public final class Driver {
     /** The error of each work's last failed {@code put} or {@code nest}. */
     private final Map<Integer, BatonException> lastErrors = new ConcurrentHashMap<>();
 
+    private final Map<Integer, Candidate> candidates = new ConcurrentHashMap<>();
     private final Map<Integer, CompletableFuture<Void>> cancellations = new ConcurrentHashMap<>();
 
     /** A hold, a job or a shard, and the commands that must run in its thread. */
@@ -94,6 +95,10 @@ public final class Driver {
                 command.emit("done", "shard", ShardOwners.shardOf(command.text("key"), command.number("count")));
             case "name" -> command.emit("done", "name", Names.of(command.texts("parts")));
             case "owner_of" -> respond(command, () -> findOwner(command));
+            case "step" ->
+                command.emit("done", "signalled", hold(command).whenLost().isDone());
+            case "candidate" -> complete(command, () -> startCandidate(command));
+            case "leader" -> respond(command, () -> findLeader(command));
             case "push" -> respond(command, () -> Jobs.push(client, command));
             case "nest" -> work(command).inbox().add(command);
             case "resume" -> {
@@ -185,6 +190,34 @@ public final class Driver {
         watchBare(hold, number);
     }
 
+    private void startCandidate(Command command) {
+        AtomicInteger latest = new AtomicInteger();
+        Candidate candidate = client.election(command.text("name")).candidate(command.text("value"), (leads, term) -> {
+            if (leads) {
+                latest.set(begin(command, term).number());
+            } else {
+                command.emit("stopped", "work", latest.get());
+            }
+            try {
+                serve(works.get(latest.get()), () -> {});
+            } catch (InterruptedException e) {
+                throw new IllegalArgumentException("a listener cannot end with the outcome stop", e);
+            }
+        });
+        candidates.put(command.number("id"), candidate);
+    }
+
+    private Object[] findLeader(Command command) {
+        Candidate candidate = candidates.get(command.number("target"));
+        List<Object> fields = new ArrayList<>();
+        candidate
+                .leader()
+                .ifPresent(leader ->
+                        fields.addAll(List.of("token", Long.toString(leader.token()), "value", leader.value())));
+        fields.addAll(List.of("leads", candidate.isLeader()));
+        return fields.toArray();
+    }
+
     private void watchBare(Hold hold, int number) {
         Command acquire = acquires.get(number);
         if (acquire.flag("watch")) {
@@ -212,9 +245,10 @@ public final class Driver {
 
     private void lock(Command command) throws InterruptedException {
         cancellation(command.number("id")).thenRun(Thread.currentThread()::interrupt);
-        DistributedLock lock = client.lock(command.text("name"));
-        if (command.flag("shared")) {
-            lock = lock.shared();
+        String name = command.text("name");
+        Acquirable lock = command.flag("shared") ? client.lock(name).shared() : client.lock(name);
+        if (command.text("limit") != null) {
+            lock = client.semaphore(name, command.number("limit"));
         }
         if (command.flag("background_release")) {
             lock = lock.backgroundRelease();
@@ -309,7 +343,7 @@ public final class Driver {
         CompletableFuture<Void> interrupted = new CompletableFuture<>();
         Thread reporter = new Thread(() -> {
             try {
-                if (shard.awaitStop(Duration.ofDays(1))) {
+                if (shard.awaitStop(Duration.ofDays(1)) && !Thread.interrupted()) {
                     command.emit("signal", "work", work.number());
                     interrupted.thenRun(() -> command.emit("lost", "work", work.number()));
                 }

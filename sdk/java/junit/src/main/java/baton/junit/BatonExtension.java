@@ -1,6 +1,7 @@
 package baton.junit;
 
 import baton.Client;
+import java.lang.reflect.Method;
 import java.util.List;
 import java.util.function.Supplier;
 import org.junit.jupiter.api.extension.ExtensionContext;
@@ -9,7 +10,7 @@ import org.junit.jupiter.api.extension.ParameterResolver;
 
 /**
  * Provides {@link BatonServer} and {@link Client} parameters to tests. Each test class has its own server, and each
- * parameter of type Client is a new client that is closed after the test.
+ * parameter of type Client is a new client that is closed after the test. The holds that the test has left are released.
  *
  * <p>A test with a {@link BatonCluster} parameter gets a new three-member cluster, to which its clients connect.
  */
@@ -54,8 +55,12 @@ public final class BatonExtension implements ParameterResolver {
         return scope.getStore(NAMESPACE).computeIfAbsent(type, _ -> start.get(), BatonServer.class);
     }
 
-    private static void close(Client client, BatonServer server) {
+    private static void close(Client client, BatonServer server) throws ReflectiveOperationException {
         try (client) {
+            // The holds would otherwise delay the next test until they expire.
+            Method forgetBareHolds = Client.class.getDeclaredMethod("forgetBareHolds");
+            forgetBareHolds.setAccessible(true);
+            forgetBareHolds.invoke(client);
             // A client that cannot reach a quorum would wait for its timeouts.
             if (server instanceof BatonCluster cluster) {
                 cluster.heal();

@@ -14,15 +14,18 @@ import baton.SessionState;
 import baton.Worker;
 import baton.junit.BatonExtension;
 import baton.junit.BatonServer;
+import java.io.IOException;
 import java.time.Duration;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.Future;
+import java.util.concurrent.atomic.AtomicBoolean;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 import org.springframework.beans.factory.DisposableBean;
+import org.springframework.boot.health.contributor.Health;
 import org.springframework.boot.health.contributor.HealthIndicator;
 import org.springframework.boot.health.contributor.Status;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
@@ -121,6 +124,28 @@ class StarterTest {
         assertEquals(Status.UP, health());
         client.close();
         assertEquals(Status.DOWN, health());
+    }
+
+    @Test
+    void healthReportsAFailingCandidateUntilItCampaignsAgain(BatonServer server) throws Exception {
+        Client client = start(server);
+        AtomicBoolean broken = new AtomicBoolean(true);
+        client.election("failing").run("", term -> {
+            if (broken.get()) {
+                throw new IOException("the database is down");
+            }
+            Thread.sleep(Long.MAX_VALUE);
+        });
+        Health report = context.getBean(HealthIndicator.class).health();
+        while (!String.valueOf(report.getDetails().get("error")).contains("the database is down")) {
+            Thread.sleep(10);
+            report = context.getBean(HealthIndicator.class).health();
+        }
+        assertEquals(Status.DOWN, report.getStatus());
+        broken.set(false);
+        while (!health().equals(Status.UP)) {
+            Thread.sleep(10);
+        }
     }
 
     @Test

@@ -2,15 +2,21 @@ package baton.spring;
 
 import baton.Client;
 import baton.Names;
+import baton.RunningWork;
+import java.time.Duration;
 import java.util.Objects;
 import java.util.UUID;
+import java.util.concurrent.TimeoutException;
 import java.util.concurrent.locks.Lock;
 import org.springframework.integration.support.locks.LockRegistry;
+import org.springframework.integration.util.CheckedCallable;
 
 /**
  * Spring Integration's {@link LockRegistry} on Baton's locks. The locks are reentrant and renewed automatically, and
  * behave as {@link baton.DistributedLock#asLock} describes. The registry caches nothing, so it needs no expiry.
  * A lock lasts as long as the client's session, so it is not one of Spring's {@code DistributedLock}s with a TTL each.
+ *
+ * <p>{@link Client#close} waits for the work of {@code executeLocked}.
  */
 public final class BatonLockRegistry implements LockRegistry<Lock> {
     private final Client client;
@@ -34,5 +40,46 @@ public final class BatonLockRegistry implements LockRegistry<Lock> {
             throw new IllegalArgumentException("invalid lock key " + lockKey + ": must be a String or a UUID");
         }
         return client.lock(prefix + Names.escape(lockKey.toString())).asLock();
+    }
+
+    @Override
+    public <T, E extends Throwable> T executeLocked(Object lockKey, CheckedCallable<T, E> callable)
+            throws E, InterruptedException {
+        try (LockedWork<T, E> work = new LockedWork<>(lockKey, callable)) {
+            return LockRegistry.super.executeLocked(lockKey, work);
+        }
+    }
+
+    @Override
+    public <T, E extends Throwable> T executeLocked(Object lockKey, Duration timeout, CheckedCallable<T, E> callable)
+            throws E, InterruptedException, TimeoutException {
+        try (LockedWork<T, E> work = new LockedWork<>(lockKey, callable)) {
+            return LockRegistry.super.executeLocked(lockKey, timeout, work);
+        }
+    }
+
+    /** Counts as running work from the grant, so that a shutdown fails its wait, until after the unlock. */
+    private final class LockedWork<T, E extends Throwable> implements CheckedCallable<T, E>, AutoCloseable {
+        private final Object lockKey;
+        private final CheckedCallable<T, E> callable;
+        private RunningWork running;
+
+        LockedWork(Object lockKey, CheckedCallable<T, E> callable) {
+            this.lockKey = lockKey;
+            this.callable = callable;
+        }
+
+        @Override
+        public T call() throws E {
+            running = client.beginWork("executeLocked(\"" + lockKey + "\")");
+            return callable.call();
+        }
+
+        @Override
+        public void close() {
+            if (running != null) {
+                running.close();
+            }
+        }
     }
 }

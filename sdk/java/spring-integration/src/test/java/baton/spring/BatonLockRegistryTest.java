@@ -56,6 +56,14 @@ class BatonLockRegistryTest {
     }
 
     @Test
+    void closeWaitsForTheWorkOfExecuteLocked(Client client) throws Exception {
+        new BatonLockRegistry(client).executeLocked("closing", () -> {
+            client.close();
+            client.lock("nested").run(held -> held.put("written", "during the shutdown"));
+        });
+    }
+
+    @Test
     void executeLockedHasTheTypeOfItsCallable(Client client) throws InterruptedException {
         // On a raw type, the result would be an Object, and the call would throw Throwable.
         String result = new BatonLockRegistry(client).executeLocked("typed", () -> "done");

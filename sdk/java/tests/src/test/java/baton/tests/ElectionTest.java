@@ -25,6 +25,7 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.OptionalInt;
 import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.LinkedBlockingQueue;
@@ -93,7 +94,7 @@ class ElectionTest {
     }
 
     @Test
-    void aHandoverIsNotALossAndTheCandidateCampaignsAgain(Client client, Client other) throws Exception {
+    void aHandoverEndsTheHandleAndTheCandidateCampaignsAgain(Client client, Client other) throws Exception {
         Election election = client.election("handover").priority(1);
         Candidate first = election.run("a", term -> sleepUntilInterrupted());
         Hold term = first.awaitLeadership();
@@ -105,8 +106,43 @@ class ElectionTest {
         LockStatus.Participant successor = election.status().waiters().get(0);
         second.awaitLeadership().handOver(successor);
         first.awaitLeadership();
-        assertFalse(term.whenLost().isDone());
+        assertTrue(term.whenLost().isDone());
         await(() -> election.status().waiters().size() == 1);
+    }
+
+    @Test
+    void aFailedLeaderKeepsItsSuccessorOutDuringTheStopMargin(BatonServer server, Client rival) throws Exception {
+        Duration margin = Duration.ofMillis(1500);
+        CompletableFuture<Long> failed = new CompletableFuture<>();
+        try (Client client = server.clientBuilder().stopMargin(margin).build()) {
+            client.election("failed").run("a", _ -> {
+                if (failed.complete(System.nanoTime())) {
+                    throw new IOException();
+                }
+            });
+            long began = failed.get();
+            rival.election("failed").campaign("b").run(_ -> assertTrue(System.nanoTime() - began >= margin.toNanos()));
+        }
+    }
+
+    @Test
+    void aCandidateNamesItselfExactlyWhileItLeads(Client client, Client other) throws Exception {
+        Hold predecessor = other.election("named").campaign("a").acquire();
+        CompletableFuture<Candidate> started = new CompletableFuture<>();
+        BlockingQueue<Optional<Election.Leader>> seen = new LinkedBlockingQueue<>();
+        Candidate candidate = client.election("named").candidate("b", (leads, term) -> {
+            if (leads) {
+                term.proclaim("c");
+            }
+            seen.add(started.join().leader());
+        });
+        started.complete(candidate);
+        assertEquals("a", candidate.leader().orElseThrow().value());
+        predecessor.close();
+        long token = candidate.awaitLeadership().token();
+        assertEquals(Optional.of(new Election.Leader(token, "c", client.label())), seen.take());
+        candidate.close();
+        assertEquals(Optional.empty(), seen.take());
     }
 
     @Test
@@ -156,7 +192,7 @@ class ElectionTest {
     }
 
     @Test
-    void anExceptionOfTheWorkStopsTheCandidate(Client client) {
+    void anExceptionOfTheWorkStopsAnAwaitedCandidate(Client client) {
         Candidate candidate = client.election("failing").run("a", term -> {
             throw new IOException();
         });

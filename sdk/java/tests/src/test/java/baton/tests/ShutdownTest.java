@@ -8,41 +8,69 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import baton.Client;
 import baton.ClosedException;
+import baton.Hold;
+import baton.LostException;
 import baton.junit.BatonExtension;
 import baton.junit.BatonServer;
 import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Executors;
 import java.util.concurrent.FutureTask;
-import java.util.concurrent.locks.Lock;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 
 @ExtendWith(BatonExtension.class)
 class ShutdownTest {
-    @Test
-    void closeWaitsForTheLockOfAnotherThread(Client client, Client other) throws Exception {
-        Lock lock = client.lock("owned").asLock();
-        lock.lock();
-        FutureTask<?> waiter = inThread(client.lock("owned")::acquire);
-        FutureTask<?> closing = inThread(() -> {
-            client.close();
-            return null;
-        });
-        assertTrue(assertThrows(ExecutionException.class, waiter::get).getCause() instanceof ClosedException);
-        assertFalse(other.lock("owned").tryAcquire().isPresent());
-        lock.unlock();
-        closing.get();
+    /** Returns a client whose stop margin outlasts any stall of a test. */
+    private static Client patient(BatonServer server) {
+        return server.clientBuilder()
+                .ttl(LONG.multipliedBy(10))
+                .closeTimeout(LONG)
+                .build();
+    }
+
+    private static FutureTask<?> startClosing(Client client) {
+        return inThread(Executors.callable(client::close));
     }
 
     @Test
-    void closeReleasesTheHoldOfAThreadThatHasEnded(BatonServer server, Client other) throws Exception {
+    void closeSignalsABareHoldAndWaitsForItsRelease(BatonServer server, Client other) throws Exception {
+        Client client = patient(server);
+        Hold hold = client.lock("bare").acquire();
+        FutureTask<?> closing = startClosing(client);
+        hold.whenLost().get();
+        assertFalse(other.lock("bare").tryAcquire().isPresent());
+        assertThrows(LostException.class, hold::close);
+        closing.get();
+        other.lock("bare").run(LONG, _ -> {});
+    }
+
+    @Test
+    void closeLeavesAnUnreleasedHoldToExpire(BatonServer server, Client other) throws Exception {
+        Hold hold;
         try (Client client =
-                server.clientBuilder().closeTimeout(LONG.multipliedBy(10)).build()) {
-            inThread(client.lock("orphan")::acquire).get();
+                server.clientBuilder().ttl(LONG).closeTimeout(Support.BRIEF).build()) {
+            hold = inThread(client.lock("orphan").detached()::acquire).get();
         }
-        assertTrue(other.lock("orphan").tryAcquire().isPresent());
+        assertTrue(hold.whenLost().isDone());
+        assertFalse(other.lock("orphan").tryAcquire().isPresent());
+    }
+
+    @Test
+    void closeFailsWaitersAndKeepsBareHoldsValidWhileACallbackRuns(BatonServer server) throws Exception {
+        Client client = patient(server);
+        Hold bare = client.lock("relied-on").detached().acquire();
+        FutureTask<?> closing = client.lock("running").call(_ -> {
+            FutureTask<?> waiter = inThread(client.lock("running")::acquire);
+            FutureTask<?> started = startClosing(client);
+            assertTrue(assertThrows(ExecutionException.class, waiter::get).getCause() instanceof ClosedException);
+            bare.put("written", "during the shutdown");
+            bare.close();
+            return started;
+        });
+        closing.get();
     }
 
     @Test
