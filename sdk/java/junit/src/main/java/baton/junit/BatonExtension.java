@@ -10,7 +10,7 @@ import org.junit.jupiter.api.extension.ParameterResolver;
 
 /**
  * Provides {@link BatonServer} and {@link Client} parameters to tests. Each test class has its own server, and each
- * parameter of type Client is a new client that is closed after the test. The holds that the test has left are released.
+ * parameter of type Client is a new client that is closed after the test. The holds that it still has are released.
  *
  * <p>A test with a {@link BatonCluster} parameter gets a new three-member cluster, to which its clients connect.
  */
