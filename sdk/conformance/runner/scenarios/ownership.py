@@ -12,9 +12,9 @@ from ..trial import Trial
 from ..waiting import expect, until
 from .loss import VIGIL
 
-#: Seconds for which a failed leader keeps its term. The default is a tenth of the long TTL.
-_STOP_MARGIN = 2
-_BRIEF = {"BATON_STOP_MARGIN": f"{_STOP_MARGIN}s"}
+#: The session TTL of cases that wait for a stop margin, which is at least a tenth of the TTL.
+MARGIN_TTL = 30
+_STOP_MARGIN = MARGIN_TTL / 10
 
 
 def sdks_only(body: Body) -> Body:
@@ -30,11 +30,11 @@ def sdks_only(body: Body) -> Body:
     return limited
 
 
-@case(43, quick=True, seconds=2)
+@case(43, quick=True, seconds=3)
 @sdks_only
 async def callback_ends(t: Trial) -> None:
     """When a lock block or a leader's callback returns or fails, its signal fires and check() fails before a successor starts."""
-    driver = await t.driver(env=_BRIEF)
+    driver = await t.driver(ttl=MARGIN_TTL)
     for op, kind in (("lock", "lock"), ("lead", "election")):
         for outcome in ("ok", "fail"):
             name = t.name(kind, outcome)
@@ -46,12 +46,12 @@ async def callback_ends(t: Trial) -> None:
             await work.expect_over(f"after `{op}` had ended with `{outcome}` and the rival had started")
 
 
-@case(43, seconds=2)
+@case(43, seconds=3)
 @sdks_only
 async def failed_leader(t: Trial) -> None:
     """The child work of a leader whose callback has failed gets one stop margin before a successor starts."""
     name = t.name("election")
-    term = await (await t.driver(env=_BRIEF)).send("lead", name=name, value="driver").started()
+    term = await (await t.driver(ttl=MARGIN_TTL)).send("lead", name=name, value="driver").started()
     rival = await t.rival(name)
     failed = term.finish("fail").sent
     given = (await rival.granted()).started - failed
@@ -62,7 +62,7 @@ async def failed_leader(t: Trial) -> None:
 @sdks_only
 async def callback_runs_again(t: Trial) -> None:
     """A leader's callback that runs again with the same token has a new handle, and the earlier one stays signalled."""
-    driver, proxy = await t.proxied(env={**_BRIEF, "BATON_SESSION_GRACE": "60s", "BATON_COMMAND_TIMEOUT": "5s"})
+    driver, proxy = await t.proxied(ttl=MARGIN_TTL, env={"BATON_SESSION_GRACE": "60s", "BATON_COMMAND_TIMEOUT": "5s"})
     candidate = driver.send("lead", name=t.name("election"), value="driver")
     first = await candidate.started()
     proxy.cut_off()

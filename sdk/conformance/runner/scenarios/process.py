@@ -80,8 +80,8 @@ async def thousand_holds(t: Trial) -> None:
             await driver.send("acquire", name=name).ends_with(None)
 
     async with t.group.turn, t.group.cpus.reserve():
-        # close() waits one stop margin for the holds, which nothing releases.
-        driver = await t.spawn(env={"BATON_STOP_MARGIN": "1s"})
+        # Nothing releases the holds, so close() would wait for a whole stop margin.
+        driver = await t.spawn(env={"BATON_CLOSE_TIMEOUT": "1s"} if t.language.signals_children else {})
         tasks, threads = await _tasks(driver), driver.process.threads()
         await asyncio.gather(*(acquire() for _ in range(CONCURRENT_ACQUIRES)))
         for what, count, limit in (

@@ -14,9 +14,7 @@ _IMPATIENT = {"BATON_COMMAND_TIMEOUT": f"{_COMMAND_TIMEOUT}s"}
 
 
 async def _write_during_outage(t: Trial, *, expires: bool) -> None:
-    # A failed leader keeps its term for one stop margin, which would be a tenth of the long TTL.
-    env = _IMPATIENT if expires else {**_IMPATIENT, "BATON_STOP_MARGIN": "1s"}
-    driver, proxy = await t.proxied(ttl=t.ttl if expires else LONG_TTL, env=env)
+    driver, proxy = await t.proxied(ttl=t.ttl if expires else LONG_TTL, env=_IMPATIENT)
     candidate = driver.send("lead", name=t.name("election"), value="driver")
     first = await candidate.started()
     proxy.cut_off()
@@ -34,7 +32,7 @@ async def _write_during_outage(t: Trial, *, expires: bool) -> None:
     await candidate.ends_with("Failed")
 
 
-@case(31, seconds=12)
+@case(31, seconds=45)
 async def write_in_short_outage(t: Trial) -> None:
     """A leader whose write fails in an outage shorter than the TTL campaigns again. Its own exception ends the candidate."""
     await _write_during_outage(t, expires=False)

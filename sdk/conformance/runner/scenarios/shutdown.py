@@ -8,7 +8,7 @@ from ..driver import Driver, Work
 from ..trial import LONG_TTL, Trial
 from ..waiting import expect
 from .loss import VIGIL
-from .ownership import sdks_only
+from .ownership import MARGIN_TTL, sdks_only
 
 _PATIENT = {"BATON_CLOSE_TIMEOUT": f"{LONG_TTL}s"}
 
@@ -22,7 +22,8 @@ async def _release_at_signal(t: Trial, bare: Work) -> None:
     if t.language.signals_children:
         await bare.signalled()
         await t.expect_tokens(bare.span.resource, [bare.token], "after its signal, but before its release")
-        await bare.send("release").ends_with("Lost")
+        # Only a release by the owner reports Lost, and the driver releases from another thread or task.
+        await bare.send("release").ends_with(None, "Lost")
 
 
 @case(29, quick=True, seconds=2)
@@ -52,11 +53,11 @@ async def close_waits(t: Trial) -> None:
     await t.expect_tokens(bare.span.resource, [], "after close()")
 
 
-@case(29, quick=True, seconds=3)
+@case(29, quick=True, seconds=5)
 @sdks_only
 async def close_keeps_bare_holds(t: Trial) -> None:
     """close() signals a bare lock or leadership that is never released, returns, and does not hand it over."""
-    driver = await t.driver(env={**_PATIENT, "BATON_STOP_MARGIN": "1s"})
+    driver = await t.driver(ttl=MARGIN_TTL, env=_PATIENT)
     leader = await driver.send("acquire", name=t.name("election"), election=True, value="driver").started()
     holds = (await _hold_bare(t, driver), leader)
     await driver.send("close").ends_with(None)
@@ -100,7 +101,9 @@ async def close_inside_work(t: Trial) -> None:
     await work.send("nest", run="close").ends_with(None)
     await asyncio.sleep(VIGIL)
     expect(not rival.span, "close() released the lock under the block that called it")
-    await work.leave()
-    await rival.granted()
+    # The block's caller may wait for the shutdown that it has started.
+    leaving = t.background(work.leave())
     await _release_at_signal(t, bare)
+    await leaving
+    await rival.granted()
     await t.queued(bare.span.resource, 0)
