@@ -14,12 +14,18 @@ import { enclosing, Tenure } from "./tenure.js";
 /** After these losses, the server may still count the term as held. */
 const LOCAL_LOSSES: unknown[] = ["RENEWAL_FAILED", "SUSPENDED", "TIME_LIMIT"];
 
-/** Returns the wait after an outage error. A callback may fail again at once, such as on another cluster. */
+/**
+ * Returns the wait after an outage error. A callback may fail again at once, such as on another
+ * cluster.
+ */
 const outagePause = (): number => 200 * (1 + Math.random());
 
 type Callback<T> = (term: Leadership, grant: Grant) => T | PromiseLike<T>;
 
-/** The outcome of a run. It has failed if it threw while its hold was neither lost, suspended nor told to stop. */
+/**
+ * The outcome of a run. It has failed if it threw while its hold was neither lost, suspended nor
+ * told to stop.
+ */
 type Ending<T> = { kind: "returned"; result: T } | { kind: "failed" | "interrupted"; error: unknown };
 
 /** Wins terms, and decides what follows each run of the leader's callback. */
@@ -111,7 +117,8 @@ export class Campaign {
   #refuse(error: unknown): number {
     if (!this.#retries) throw error;
     this.#retries.fail(error);
-    // The first abort ends the waits for leadership, and the second reports the latest error to later ones.
+    // The first abort ends the waits for leadership, and the second reports the latest error to
+    // later ones.
     this.#refused.abort(error);
     (this.#refused = new AbortController()).abort(error);
     return this.#retries.delay;
@@ -157,7 +164,10 @@ export class Campaign {
     }
   }
 
-  /** Ends the handle of a run, and gives its work time to stop. Returns whether the term is confirmed for another run. */
+  /**
+   * Ends the handle of a run, and gives its work time to stop. Returns whether the term is
+   * confirmed for another run.
+   */
   async #endRun(grant: Grant, ending: Ending<unknown>): Promise<boolean> {
     const [{ run, session }, phase, loss] = [grant, grant.phase(), Tenure.lossOf([grant])];
     run.end();

@@ -23,15 +23,19 @@ const announced = new AsyncLocalStorage<{ grant: Grant; isPending: boolean }>();
 
 export interface CandidateOptions extends RunOptions {
   /**
-   * Called with the term when it begins, and again after its signal has aborted. Each call waits until the previous one has settled, and
-   * so do the release and `Client.close`. An error at the start ends the term, and one at the end is only logged. Called from the
-   * listener or from work that it started, `resign` and both `close` methods resolve at once. A suspension ends a term, and the next
-   * one can have the same token.
+   * Called with the term when it begins, and again after its signal has aborted. Each call waits
+   * until the previous one has settled, and so do the release and `Client.close`. An error at the
+   * start ends the term, and one at the end is only logged. Called from the listener or from work
+   * that it started, `resign` and both `close` methods resolve at once. A suspension ends a term,
+   * and the next one can have the same token.
    */
   onChange?: ((isLeader: boolean, term: Leadership) => unknown) | undefined;
 }
 
-/** A campaign that continues after each term and each error until it is closed. It keeps the process alive. */
+/**
+ * A campaign that continues after each term and each error until it is closed. It keeps the process
+ * alive.
+ */
 export class Candidate implements AsyncDisposable {
   readonly #core: Core;
   readonly #resource: Resource;
@@ -73,7 +77,10 @@ export class Candidate implements AsyncDisposable {
     return this.leadership !== null;
   }
 
-  /** Returns the leader, which is this candidate exactly while `isLeader` is true. Otherwise asks the cluster. */
+  /**
+   * Returns the leader, which is this candidate exactly while `isLeader` is true. Otherwise asks
+   * the cluster.
+   */
   async leader(): Promise<Leader | null> {
     const { sessions, settings } = this.#core;
     const place = this.isLeader ? undefined : await readLeader(this.#core, this.#resource.name);
@@ -88,7 +95,8 @@ export class Candidate implements AsyncDisposable {
   /**
    * Returns the current or next term. Rejects with the error that ended the campaign, or with which
    * the cluster is refusing it, such as `Denied`. After the timeout, rejects with `Busy`, or with
-   * `Unavailable` if the cluster does not respond within 1 s. Neither a refusal nor a timeout ends the campaign.
+   * `Unavailable` if the cluster does not respond within 1 s. Neither a refusal nor a timeout ends
+   * the campaign.
    */
   async waitForLeadership(options: WaitOptions = {}): Promise<Leadership> {
     validate.options(options, WAIT_RULES);

@@ -21,7 +21,10 @@ const HEALTH_TIMEOUT = 2000;
 
 /** The result of `Client.health`. */
 export interface Health {
-  /** Whether the state is `connected`, no background work is retrying after an error, and no worker has only hung handlers. */
+  /**
+   * Whether the state is `connected`, no background work is retrying after an error, and no worker
+   * has only hung handlers.
+   */
   healthy: boolean;
   state: SessionState;
   /** Milliseconds until the session is lost unless a renewal succeeds, or 0 without a session. */
@@ -166,16 +169,19 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Stops the workers, candidates and waiters, and waits for the running callbacks and handlers. Then aborts the signal of each other
-   * unreleased hold, and waits one stop margin for its release. Such a hold, and work that outlasts `closeTimeout`, expire with the
-   * session. Watches end, and other pending calls reject with `Closed`. Idempotent. From a callback or handler, only begins the
-   * shutdown, which finishes when that work has ended.
+   * Stops the workers, candidates and waiters, and waits for the running callbacks and handlers.
+   * Then aborts the signal of each other unreleased hold, and waits one stop margin for its
+   * release. Such a hold, and work that outlasts `closeTimeout`, expire with the session. Watches
+   * end, and other pending calls reject with `Closed`. Idempotent. From a callback or handler, only
+   * begins the shutdown, which finishes when that work has ended.
    */
   close(): Promise<void> {
     return this.#core.close();
   }
 
-  /** @internal Also releases the holds that a test has left, which would otherwise delay its end. */
+  /**
+   * @internal Also releases the holds that a test has left, which would otherwise delay its end.
+   */
   closeAfterTest(): Promise<void> {
     return this.#core.close({ freesBareHolds: true });
   }

@@ -50,8 +50,9 @@ export class Election {
    * Runs `callback` whenever this client leads, and normally settles like the callback.
    * If the callback settles after a loss or a suspension, or throws an outage error such as
    * `Unavailable`, even a wrapped one, it runs again: in the same term if `sessionGrace` is set and
-   * the cluster confirms the term, and otherwise after a new campaign. Each run has its own leadership,
-   * whose signal aborts when the run ends. After a failure, the term lasts for one more stop margin.
+   * the cluster confirms the term, and otherwise after a new campaign. Each run has its own
+   * leadership, whose signal aborts when the run ends. After a failure, the term lasts for one more
+   * stop margin.
    *
    * Aborting `signal` or closing the client aborts the leadership's signal, waits for the callback,
    * resigns and resolves with undefined. Rejects with `Lost` if an enclosing hold is lost.
@@ -64,7 +65,10 @@ export class Election {
     return new Campaign(this.#core, this.#resource(value, options), options).lead((leadership) => callback(leadership));
   }
 
-  /** Starts a background candidate, which campaigns again after each loss, resignation, handover and error. */
+  /**
+   * Starts a background candidate, which campaigns again after each loss, resignation, handover and
+   * error.
+   */
   candidate(value: string, options: CandidateOptions = {}): Candidate {
     validate.text(value, "value");
     validate.options(options, { ...RUN_RULES, onChange: validate.callable });

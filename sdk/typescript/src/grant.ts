@@ -258,7 +258,10 @@ export class Grant extends Tenure<Session> implements TrackedHold {
     if (loss) throw loss;
   }
 
-  /** Ends the run, releases the hold, and returns its loss if it was lost at any time. Never rejects. */
+  /**
+   * Ends the run, releases the hold, and returns its loss if it was lost at any time. Never
+   * rejects.
+   */
   release(timeout: number): Promise<Lost | undefined> {
     if (this.#released) return this.#released.then(() => undefined);
     this.forgoResumption();

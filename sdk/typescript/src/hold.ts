@@ -35,7 +35,10 @@ export type Write = { put: string; value: Value } | { delete: string };
 
 type FencedResponse = Response & { responses?: { response_range?: { kvs?: { create_revision?: string }[] } }[] };
 
-/** An acquired lock, leadership or set of permits. The hold of a callback ends when that callback has settled. */
+/**
+ * An acquired lock, leadership or set of permits. The hold of a callback ends when that callback
+ * has settled.
+ */
 export class Hold implements AsyncDisposable {
   /** Name of the lock, election or semaphore. */
   readonly name: string;
@@ -58,8 +61,9 @@ export class Hold implements AsyncDisposable {
   }
 
   /**
-   * Aborts with `Lost` when work under the hold must stop: at a loss, a suspension, a release or the end of the callback, and when
-   * `Client.close` finds the hold unreleased. `resume` replaces it.
+   * Aborts with `Lost` when work under the hold must stop: at a loss, a suspension, a release or
+   * the end of the callback, and when `Client.close` finds the hold unreleased. `resume` replaces
+   * it.
    */
   get signal(): AbortSignal {
     return this.#run.signal;
@@ -147,9 +151,10 @@ export class Hold implements AsyncDisposable {
   }
 
   /**
-   * Aborts `signal`, releases the hold, and then rejects with `Lost` if it was lost at any time or is
-   * suspended. Waits for the cluster for `commandTimeout`, or for 1 s after a loss or a cancellation, and
-   * then retries in the background. Does not wait with `backgroundRelease`. Further calls do nothing.
+   * Aborts `signal`, releases the hold, and then rejects with `Lost` if it was lost at any time or
+   * is suspended. Waits for the cluster for `commandTimeout`, or for 1 s after a loss or a
+   * cancellation, and then retries in the background. Does not wait with `backgroundRelease`.
+   * Further calls do nothing.
    */
   async release(): Promise<void> {
     const [grant, run] = [this.#grant, this.#run];

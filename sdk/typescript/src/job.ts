@@ -67,7 +67,10 @@ export class Job<T> extends JobInfo<T> {
   readonly queue: string;
   /** Fencing token of the claim. */
   readonly token: bigint;
-  /** Aborts with `Lost` after a loss, the time limit, a stopping worker's grace period or the handler's end. Throw to give up. */
+  /**
+   * Aborts with `Lost` after a loss, the time limit, a stopping worker's grace period or the
+   * handler's end. Throw to give up.
+   */
   declare readonly signal: AbortSignal;
   /** Attempts after which the job is dead-lettered: its own limit, or else that of the worker or the queue's policy. */
   readonly maxAttempts: number;

@@ -38,7 +38,10 @@ export class Membership implements AsyncDisposable {
     return this.#grant.token;
   }
 
-  /** Aborts when the registration ends for good: another one has replaced it, or the client was closed. */
+  /**
+   * Aborts when the registration ends for good: another one has replaced it, or the client was
+   * closed.
+   */
   get signal(): AbortSignal {
     return this.#ended.signal;
   }
@@ -108,7 +111,10 @@ export class Membership implements AsyncDisposable {
     onAbort([grant.lost.signal], (loss) => void this.#restore(grant, loss as Lost));
   }
 
-  /** Registers again after a loss. Each attempt is a change of its own, so that an update does not wait out a refusal. */
+  /**
+   * Registers again after a loss. Each attempt is a change of its own, so that an update does not
+   * wait out a refusal.
+   */
   async #restore(lost: Grant, loss: Lost): Promise<void> {
     const signals = [this.#released.signal, this.signal];
     const attempt = async (): Promise<void> => {

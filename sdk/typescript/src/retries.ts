@@ -9,7 +9,9 @@ const DELAY_MAX = 5000;
 /** Time without a failure after which the delay starts over. */
 const STABLE_AFTER = 60_000;
 
-/** Paces the retries of one candidate, worker or registration, and reports its error to `health`. */
+/**
+ * Paces the retries of one candidate, worker or registration, and reports its error to `health`.
+ */
 export class Retries {
   #error: BatonError | undefined;
   #delay = FIRST_DELAY;

@@ -25,7 +25,10 @@ export class Run {
     return this.#isEnded ? (this.#loss ??= this.ended()) : this.#loss;
   }
 
-  /** Created on first use, because a signal and its reason are expensive, and much work ignores them. */
+  /**
+   * Created on first use, because a signal and its reason are expensive, and much work ignores
+   * them.
+   */
   get signal(): AbortSignal {
     if (!this.#stop) {
       this.#stop = new AbortController();
@@ -46,7 +49,10 @@ export class Run {
     if (!this.#isEnded) this.#stop = this.#loss = undefined;
   }
 
-  /** Invalidates the handle for good, and stops the work that the run has started. This is not a loss. */
+  /**
+   * Invalidates the handle for good, and stops the work that the run has started. This is not a
+   * loss.
+   */
   end(): void {
     if (this.#isEnded) return;
     this.#isEnded = true;

@@ -5,7 +5,10 @@ import { askToRelease, status, type LockStatus } from "./inspection.js";
 import * as validate from "./validate.js";
 
 export interface SemaphoreOptions {
-  /** Total number of permits. If the semaphore has another limit, that one applies and a warning is logged; see `setLimit`. Default: 1. */
+  /**
+   * Total number of permits. If the semaphore has another limit, that one applies and a warning is
+   * logged; see `setLimit`. Default: 1.
+   */
   limit?: number | undefined;
 }
 

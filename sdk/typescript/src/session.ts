@@ -37,7 +37,9 @@ export interface TrackedHold extends Tenure<Session> {
   readonly isBare: boolean;
   update(status: HoldStatus): void;
   suspend(error: Lost): void;
-  /** Resolves when the release begins, also that after the maximum hold time or the grace period. */
+  /**
+   * Resolves when the release begins, also that after the maximum hold time or the grace period.
+   */
   whenReleased(): Promise<void>;
 }
 

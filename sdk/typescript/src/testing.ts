@@ -127,7 +127,10 @@ export class TestServer implements AsyncDisposable {
     }
   }
 
-  /** Closes the clients without waiting for holds from `acquire`, stops the server and removes its data. Idempotent. */
+  /**
+   * Closes the clients without waiting for holds from `acquire`, stops the server and removes its
+   * data. Idempotent.
+   */
   async close(): Promise<void> {
     await Promise.all(this.#clients.map((client) => client.closeAfterTest()));
     this.#child.kill();

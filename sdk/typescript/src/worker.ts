@@ -94,7 +94,10 @@ interface NextResponse {
   policy?: { attempts?: number };
 }
 
-/** Processes the jobs of one or more queues until it is stopped. It retries after errors, and keeps the process alive. */
+/**
+ * Processes the jobs of one or more queues until it is stopped. It retries after errors, and keeps
+ * the process alive.
+ */
 export class Worker<T = unknown> implements AsyncDisposable {
   readonly #core: Core;
   readonly #host: Host;
@@ -113,7 +116,9 @@ export class Worker<T = unknown> implements AsyncDisposable {
   readonly #enclosing = enclosing();
   readonly #retries: Retries;
   readonly #done: Promise<void>;
-  /** Whether a caller waits for the worker's end, and can therefore be told of a permanent error. */
+  /**
+   * Whether a caller waits for the worker's end, and can therefore be told of a permanent error.
+   */
   #isAwaited = false;
   #grace: number;
   #slotFreed: PromiseWithResolvers<void> = Promise.withResolvers();
@@ -175,8 +180,9 @@ export class Worker<T = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Resolves when the worker has stopped, and rejects if an enclosing hold is lost. Once this property has been read, `Denied`,
-   * `Invalid` and `Unsupported` also stop the worker and reject it. Until then the worker retries, and `Client.health` reports the error.
+   * Resolves when the worker has stopped, and rejects if an enclosing hold is lost. Once this
+   * property has been read, `Denied`, `Invalid` and `Unsupported` also stop the worker and reject
+   * it. Until then the worker retries, and `Client.health` reports the error.
    */
   get done(): Promise<void> {
     this.#isAwaited = true;

@@ -36,7 +36,10 @@ function count({ calls }: Faulty, path: string): number {
   return calls.filter((call) => call.path === path).length;
 }
 
-/** Runs a leader with the long TTL, whose first call runs `before` and throws `error`. Returns the number of terms. */
+/**
+ * Runs a leader with the long TTL, whose first call runs `before` and throws `error`. Returns the
+ * number of terms.
+ */
 async function termsAfter(client: Client, error: unknown, before?: (term: Leadership) => unknown): Promise<number> {
   const tokens: bigint[] = [];
   await client.election(unique()).run("v", async (term) => {

@@ -18,7 +18,10 @@ async function denied(t: TestContext, path: string): Promise<[Client, Faulty]> {
   return [await connect(t, { endpoints: proxy.endpoint }), proxy];
 }
 
-/** Waits until the health check reports the refusal, ends the refusal, and waits until the check passes. */
+/**
+ * Waits until the health check reports the refusal, ends the refusal, and waits until the check
+ * passes.
+ */
 async function recover(client: Client, { faults }: Faulty): Promise<void> {
   await until(async () => (await client.health()).error instanceof Denied);
   faults.clear();

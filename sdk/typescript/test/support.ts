@@ -22,7 +22,9 @@ export function server(): Promise<TestServer> {
   return (shared ??= TestServer.start());
 }
 
-/** Returns a client of the shared server that is closed after the test, which releases its holds. */
+/**
+ * Returns a client of the shared server that is closed after the test, which releases its holds.
+ */
 export async function connect(t: TestContext, options: ClientOptions = {}): Promise<Client> {
   const client = new Client({
     endpoints: options.endpoints ?? (await server()).endpoint,
