@@ -55,7 +55,8 @@ class BackgroundTest {
 
     /** Responds to a poll as the server of an empty queue does. */
     private static String idle(MockServer.Request request) {
-        return request.body().number("wait_ms") == 0 ? MockCluster.OK : MockCluster.SILENCE;
+        boolean waits = request.body().number("wait_ms") > 0 && !request.body().flag("abandon");
+        return waits ? MockCluster.SILENCE : MockCluster.OK;
     }
 
     @Test

@@ -39,6 +39,7 @@ class ReleaseTest {
 
     @AfterEach
     void stop() throws IOException {
+        client.forgetBareHolds();
         client.close();
         cluster.close();
     }

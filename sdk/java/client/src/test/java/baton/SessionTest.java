@@ -129,7 +129,7 @@ class SessionTest {
         try (MockServer server = server(60_000, "acquire", () -> HELD);
                 Client client =
                         clientOf(server).ttl(half.plus(half)).stopMargin(half).build()) {
-            Duration left = client.lock("a").acquire().timeLeft();
+            Duration left = client.lock("a").call(Hold::timeLeft);
             assertTrue(!left.isZero() && left.compareTo(half) < 0);
         }
     }

@@ -10,6 +10,7 @@ import java.util.concurrent.TimeoutException;
 import java.util.concurrent.locks.Lock;
 import org.springframework.integration.support.locks.LockRegistry;
 import org.springframework.integration.util.CheckedCallable;
+import org.springframework.integration.util.CheckedRunnable;
 
 /**
  * Spring Integration's {@link LockRegistry} on Baton's locks. The locks are reentrant and renewed automatically, and
@@ -56,6 +57,25 @@ public final class BatonLockRegistry implements LockRegistry<Lock> {
         try (LockedWork<T, E> work = new LockedWork<>(lockKey, callable)) {
             return LockRegistry.super.executeLocked(lockKey, timeout, work);
         }
+    }
+
+    @Override
+    public <E extends Throwable> void executeLocked(Object lockKey, CheckedRunnable<E> runnable)
+            throws E, InterruptedException {
+        executeLocked(lockKey, withoutResult(runnable));
+    }
+
+    @Override
+    public <E extends Throwable> void executeLocked(Object lockKey, Duration timeout, CheckedRunnable<E> runnable)
+            throws E, InterruptedException, TimeoutException {
+        executeLocked(lockKey, timeout, withoutResult(runnable));
+    }
+
+    private static <E extends Throwable> CheckedCallable<Void, E> withoutResult(CheckedRunnable<E> runnable) {
+        return () -> {
+            runnable.run();
+            return null;
+        };
     }
 
     /** Counts as running work from the grant, so that a shutdown fails its wait, until after the unlock. */

@@ -31,7 +31,7 @@ class JvmExitTest {
             return switch (this) {
                 case WORKER -> client.queue("jobs").work(1, _ -> {});
                 case SHARD_WORKER ->
-                    client.shards("shards", ShardConfig.count(1)).work(_ -> Support.sleepUntilInterrupted());
+                    client.shards("shards", ShardConfig.count(1)).work(shard -> shard.awaitStop(Support.LONG));
                 case CANDIDATE -> client.election("leader").run("a", _ -> Support.sleepUntilInterrupted());
                 case LISTENING_CANDIDATE -> client.election("leader").candidate("a", _ -> {});
             };
