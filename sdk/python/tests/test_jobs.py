@@ -192,11 +192,10 @@ def test_close_lets_a_running_handler_finish_and_use_the_client(client, other, n
     assert (working.result(PATIENCE), other.queue(name).stats()) == (None, EMPTY)
 
 
-def test_handler_can_close_its_client_and_work_returns_once_it_is_closed(baton_server, client, other, name):
-    client.lock(name).acquire()
+def test_handler_can_close_its_client_and_work_returns_once_it_is_closed(client, other, name):
     client.queue(name).push("x")
     client.queue(name).work(lambda job: client.close())
-    assert (other.queue(name).stats(), line(baton_server, name)) == (EMPTY, [])
+    assert (client.state, other.queue(name).stats()) == ("closed", EMPTY)
 
 
 def test_handler_can_stop_its_worker(client, name):

@@ -2,6 +2,7 @@
 
 import contextlib
 import contextvars
+import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -47,9 +48,14 @@ def test_nested_write_fails_after_an_unnoticed_forced_release(baton_server, prox
 
 
 def test_nested_write_survives_a_concurrent_release_of_the_enclosing_hold(proxy, name):
+    arrived, released = threading.Event(), threading.Event()
     with baton.Client(proxy.endpoint) as client, client.lock(name) as outer, client.lock(name + "2") as inner:
-        proxy.once("/v3/kv/txn", lambda request: outer.release() or proxy.forward(request))
-        inner.put(name, "written")
+        proxy.once("/v3/kv/txn", lambda request: arrived.set() or (released.wait(PATIENCE) and proxy.forward(request)))
+        writing = background(inner.put, name, "written")
+        assert arrived.wait(PATIENCE)
+        outer.release()
+        released.set()
+        writing.result(PATIENCE)
         assert client.kv.get(name).value == b"written"
 
 

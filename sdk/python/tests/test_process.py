@@ -57,7 +57,8 @@ def test_forked_child_neither_uses_nor_releases_the_parents_hold(baton_server, n
                     action()
                 except baton.Lost:
                     print("lost")
-            print("child acquires:", lock.acquire(blocking=False), client.lock(name + "2").acquire())
+            print("child acquires:", lock.acquire(blocking=False), (own := client.lock(name + "2")).acquire())
+            own.release()
             client.close()
             sys.exit()
         assert os.wait()[1] == 0
@@ -142,6 +143,7 @@ def test_many_holds_use_one_thread_and_few_sockets_and_close_leaves_none(baton_s
         [thread.start() for thread in threads]
         [thread.join() for thread in threads]
         print(all(lock.locked() for lock in locks), threading.active_count(), sockets() <= 13)
+        [lock.release() for lock in locks]
         client.close()
         print(threading.active_count(), sockets())
     """

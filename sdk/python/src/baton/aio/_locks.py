@@ -64,7 +64,8 @@ class Hold(ProcessLocal):
         raises `CancelledError` again if anything else has cancelled the task.
         """
         task = asyncio.current_task()
-        blocks = [block for block in self._entry.blocks if block.task is task]
+        # The blocks of a later run are not this handle's.
+        blocks = [block for block in self._entry.blocks if block.task is task and self._is_latest()]
         withdraw_cancellation(blocks)
         await self._resume()
         for block in blocks:
