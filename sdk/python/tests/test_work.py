@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import json
 import threading
+import types
 
 import pytest
 from support import KINDS, PATIENCE, background, connect, eventually, line, reply, run_under
@@ -157,6 +158,20 @@ def test_a_release_by_another_thread_signals_the_owner_first(proxy, name, throug
 def test_a_block_whose_hold_another_thread_has_released_ends_with_lost(client, name):
     with pytest.raises(baton.Lost, match="another thread"), client.lock(name) as held:
         background(held.release).result(PATIENCE)
+
+
+def test_a_release_in_reaction_to_the_end_of_a_run_is_no_loss(baton_server, name):
+    with baton_server.client(**WIDE_MARGIN) as client, client.lock(name) as held:
+        held.on_lost(held.release)
+
+
+def test_a_thread_with_the_id_of_the_ended_owner_is_not_the_owner(client, name, monkeypatch):
+    reused = {"get_ident": lambda: 1, "current_thread": threading.current_thread}
+    monkeypatch.setattr("baton._core.threads.threading", types.SimpleNamespace(**reused))
+    lock = client.lock(name)
+    held = background(lambda: lock.acquire() and lock.held).result(PATIENCE)
+    background(lock.release).result(PATIENCE)
+    assert held.lost.is_set()
 
 
 def test_a_release_by_another_task_cancels_the_block(baton_server, name):

@@ -178,7 +178,8 @@ class Claimant(Shared):
         last = not (self._reentrant and any(e is entry and t is not ticket for t, e in self._tickets.items()))
         is_owner = caller is None or caller == ticket.owner
         if last and not entry.ended and (ticket.block or not is_owner):
-            if ticket.block and not is_owner:
+            # A release in reaction to the end of the run takes nothing from it.
+            if ticket.block and not is_owner and not entry.run_has_ended:
                 entry.dismiss(Lost("another thread or task has released the hold", "RELEASED"))
             entry.end_run()
         # A bare hold is typically released in a `finally` clause.

@@ -7,6 +7,7 @@ from collections.abc import Callable
 
 from .log import log
 from .observers import Dispatch
+from .threads import this_thread
 from .timing import Signal, wait_any
 
 
@@ -17,8 +18,8 @@ class Listeners:
         """`start` runs a function where the listeners belong. `post` gets from there back to the event loop."""
         self._start = start
         self.post = post
-        # The ID of the thread that is making the calls.
-        self.thread: int | None = None
+        # The thread that is making the calls.
+        self.thread: object = None
         # The first one is in progress.
         self._calls: deque[Callable[[], object]] = deque()
         self._mutex = threading.Lock()
@@ -44,7 +45,7 @@ class Listeners:
     def _drain(self) -> None:
         has_more, fatal = True, None
         while has_more:
-            self.thread = threading.get_ident()
+            self.thread = this_thread()
             try:
                 self._calls[0]()
             except Exception:

@@ -1,11 +1,11 @@
 """The threaded client."""
 
-import threading
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Unpack
 
 from .. import aio
 from .._core.config import Options
+from .._core.threads import this_thread
 from ..aio._middleware import route
 from ..aio._shards import ShardConfig
 from ..aio._worker import WorkerOptions
@@ -52,7 +52,7 @@ class Client:
         and work that outlasts `close_timeout`, expire with the session. From inside a block, callback, handler or a
         hold's listener, only begins the shutdown, which finishes when that work ends.
         """
-        owner, loop = threading.get_ident(), self._run.loop
+        owner, loop = this_thread(), self._run.loop
         engine, is_listener = self._inner._engine(), loop.callbacks.is_current()
 
         async def close() -> bool:

@@ -1,13 +1,13 @@
 """Job queues, and workers whose handlers run in threads or child processes."""
 
 import functools
-import threading
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Unpack
 
 from .. import aio
 from .._core import stop_signals, wire
 from .._core.pickling import ProcessLocal
+from .._core.threads import this_thread
 from ..aio._push import Batch, PushOptions, order_names
 from ..aio._worker import WorkerOptions
 from ..records import (
@@ -97,7 +97,7 @@ class Worker(ProcessLocal):
     def _work(self) -> None:
         with self:
             self.wait()
-        self._run(functools.partial(self._inner._engine().finish_close, threading.get_ident()))
+        self._run(functools.partial(self._inner._engine().finish_close, this_thread()))
 
     def _restore_signals(self) -> None:
         # The worker unsubscribes when it ends, but on a thread that cannot change signal handlers.

@@ -10,6 +10,7 @@ from .. import aio
 from .._core import wire
 from .._core.claimant import Ticket
 from .._core.effect import Effect
+from .._core.threads import this_thread
 from ..aio._campaign import Campaign
 from ..aio._election import check_listener
 from ..aio._locks import hold_of
@@ -71,7 +72,7 @@ class Hold:
 
         If another thread has acquired the hold, `lost` fires first, and that thread's block ends with `Lost`.
         """
-        self._run.clean_up(functools.partial(self._inner._release, threading.get_ident()))
+        self._run.clean_up(functools.partial(self._inner._release, this_thread()))
 
     def put(self, key: Data, value: Data) -> None:
         """Writes a key if the hold is still current, and raises `Lost` otherwise."""
@@ -101,7 +102,7 @@ class Hold:
         Stop the leader's work first. Success releases the hold. After `Conflict`, the caller still leads. After
         `OutcomeUnknown`, the hold is lost.
         """
-        self._run(functools.partial(self._inner._hand_over, to, threading.get_ident()))
+        self._run(functools.partial(self._inner._hand_over, to, this_thread()))
 
 
 class Lock:
@@ -119,7 +120,7 @@ class Lock:
         return repr(self._inner)
 
     def __enter__(self) -> Hold:
-        claimant, ticket = self._claimant, Ticket(threading.get_ident(), block=True)
+        claimant, ticket = self._claimant, Ticket(this_thread(), block=True)
         try:
             entry = self._run(lambda: claimant.take(ticket, claimant.timeout))
             return Hold(self._run, aio.Hold(claimant, ticket, entry))
@@ -145,7 +146,7 @@ class Lock:
         wait = self._claimant.timeout_for(blocking, timeout)
         if wait and wait > threading.TIMEOUT_MAX:
             raise OverflowError(f"invalid timeout {wait!r}: the maximum is threading.TIMEOUT_MAX")
-        ticket = Ticket(threading.get_ident(), block=False)
+        ticket = Ticket(this_thread(), block=False)
         try:
             self._run(lambda: self._claimant.take(ticket, wait))
             return True
@@ -174,7 +175,7 @@ class Lock:
     @property
     def held(self) -> Hold:
         """The calling thread's latest hold. Raises `RuntimeError` if it has none."""
-        return Hold(self._run, hold_of(self._claimant, threading.get_ident()))
+        return Hold(self._run, hold_of(self._claimant, this_thread()))
 
     def status(self) -> LockStatus:
         """Returns the holders and waiters of all clients."""
@@ -189,7 +190,7 @@ class Lock:
 
     def _give_back(self, picked: list[Ticket], raised: BaseException | None = None, *, block: bool) -> Lost | None:
         """Releases one acquisition. `picked` tells an interrupted caller whether the release has begun."""
-        owner = threading.get_ident()
+        owner = this_thread()
 
         async def give_back() -> Lost | None:
             picked.append(self._claimant.pick(owner, block=block))
@@ -272,7 +273,7 @@ class Election:
         if inspect.iscoroutinefunction(lead):
             raise Invalid(f"lead {lead!r} is a coroutine function: use baton.aio")
         lock, engine = self.campaign(value, priority=priority, max_hold=max_hold), self._inner._engine()
-        campaign, owner = Campaign(lock._claimant, engine.stopping), threading.get_ident()
+        campaign, owner = Campaign(lock._claimant, engine.stopping), this_thread()
         while True:
             ticket = Ticket(owner, block=True)
             result: T | None = None

@@ -5,7 +5,6 @@ import contextvars
 import functools
 import inspect
 import sys
-import threading
 from collections.abc import Callable, Iterable, Mapping
 from typing import Unpack
 
@@ -13,6 +12,7 @@ from .. import aio
 from .._core import wire
 from .._core.effect import Effect
 from .._core.pickling import ProcessLocal
+from .._core.threads import this_thread
 from .._core.timing import uncancellable
 from ..aio._shards import ShardConfig, encode_config
 from ..errors import Invalid
@@ -183,7 +183,7 @@ class ShardGroup:
             handler, worker_id=worker_id, address=address, weight=weight, stall_timeout=stall_timeout
         ) as worker:
             worker.wait()
-        self._run(functools.partial(self._inner._engine().finish_close, threading.get_ident()))
+        self._run(functools.partial(self._inner._engine().finish_close, this_thread()))
 
     def configure(self, **config: Unpack[ShardConfig]) -> bool:
         """Creates the group or changes the given settings. Returns whether anything changed."""
