@@ -47,6 +47,8 @@ func (p *campaign) run(ctx context.Context) error {
 			delay = backoff(rerunBackoff)
 		case p.retries != nil:
 			delay = p.retries.delay()
+		case h != nil && h.wasGivenUp() && (errors.Is(err, context.Canceled) || errors.Is(err, ErrLost)):
+			// The work has stopped at the signal of a release.
 		default:
 			again = false
 		}
@@ -83,7 +85,8 @@ func (p *campaign) win(ctx context.Context) (*Hold, error) {
 	return h, err
 }
 
-// lead runs the work, again each time the term outlasts an outage, and then releases the term.
+// lead runs the work, again each time the term outlasts an outage or a handover, and then
+// releases the term.
 func (p *campaign) lead(first *Hold) error {
 	p.released = make(chan struct{})
 	defer close(p.released)
@@ -93,7 +96,9 @@ func (p *campaign) lead(first *Hold) error {
 			if !mayContinue {
 				return result
 			}
-			h.s.t.log.Warn("baton: confirming the term", "election", h.name, "error", result)
+			if result != nil {
+				h.s.t.log.Warn("baton: confirming the term", "election", h.name, "error", result)
+			}
 			if h = h.nextRun(); h == nil {
 				return result
 			}
@@ -109,8 +114,9 @@ func (p *campaign) runOnce(h *Hold) (mayContinue bool, result error) {
 }
 
 // conclude ends the handle of a run, and gives the work that the run has started time to stop. It
-// reports whether the term may outlast an outage.
+// reports whether the term may outlast an outage or a refused handover.
 func (p *campaign) conclude(h *Hold, result error) (mayContinue bool) {
+	hasTriedHandover := h.awaitHandover()
 	h.lock()
 	phase, code := h.phaseLocked(), detailsOf(h.errLocked()).Code
 	isStopped, lostAt := h.givenUp || h.scope.Err() != nil, h.signals.Load().forfeitedAt
@@ -119,6 +125,7 @@ func (p *campaign) conclude(h *Hold, result error) (mayContinue bool) {
 
 	hasFailed := result != nil && phase == holdHeld && !isStopped
 	isInDoubt := hasFailed && h.s.grace > 0 && stemsFromOutage(result)
+	wasRefused := hasTriedHandover && result == nil && phase == holdHeld && !isStopped
 	if hasFailed && p.retries != nil {
 		p.retries.fail(result)
 	}
@@ -126,6 +133,8 @@ func (p *campaign) conclude(h *Hold, result error) (mayContinue bool) {
 	switch {
 	case isInDoubt:
 		due = now().add(max(h.s.stopMargin, backoff(rerunBackoff)))
+	case wasRefused:
+		due = now().add(backoff(rerunBackoff))
 	case hasFailed:
 		due = now().add(h.s.stopMargin)
 	case code == LossRenewalFailed, code == LossSuspended, code == LossTimeLimit:
@@ -133,7 +142,7 @@ func (p *campaign) conclude(h *Hold, result error) (mayContinue bool) {
 		due = lostAt.add(h.s.stopMargin)
 	}
 	sleepUntil(h.s.t.ctx, due)
-	return isInDoubt || phase == holdSuspended && !isStopped
+	return isInDoubt || wasRefused || phase == holdSuspended && !isStopped
 }
 
 func stemsFromOutage(result error) bool { return isOutage(result) || errors.Is(result, errNotRenewed) }

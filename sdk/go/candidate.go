@@ -48,8 +48,8 @@ func OnTerm(listener func(isLeader bool, term *Hold)) AcquireOption {
 //
 // The candidate releases a term only after onChange(false) has returned, so stop the leader's work
 // in that call. The term's handle has already ended by then. [Client.Close] waits for the call up
-// to [Options.CloseTimeout], and [Hold.Release] up to one stop margin. A panic of onChange(true)
-// ends the term.
+// to [Options.CloseTimeout], and [Hold.Release] and [Hold.HandOver] up to one stop margin. A panic
+// of onChange(true) ends the term.
 //
 // The candidate ends only with [Candidate.Close], ctx, the client, or the loss of a hold that ctx
 // carries. It retries after any error, which [Client.Health] reports meanwhile.
@@ -89,11 +89,24 @@ func (c *Candidate) serve(ctx context.Context, h *Hold) error {
 	started := c.call(true, h)
 	<-ctx.Done()
 	h.endRun()
+	go c.watchListener(h)
 	result := <-started
 	if err := <-c.call(false, h); err != nil {
 		h.s.t.log.Error("baton: a listener has failed", "election", h.name, "error", err)
 	}
 	return result
+}
+
+// watchListener fails the health check while the listener keeps an ended term beyond the close timeout.
+func (c *Candidate) watchListener(term *Hold) {
+	client := c.campaign.election.c
+	select {
+	case <-term.listened:
+	case <-time.After(client.closeTimeout):
+		client.failures.Store(term, newError(ErrBusy, "the listener of %s has not returned within the close timeout", c.campaign.retries.name))
+		<-term.listened
+		client.failures.Delete(term)
+	}
 }
 
 // call starts a call of the listener, whose failure ends the term.
@@ -191,19 +204,14 @@ func (c *Candidate) WaitForLeadership(ctx context.Context) (*Hold, error) {
 		c.mu.Lock()
 		h, refusal, changed := c.term, c.refusal, c.changed
 		c.mu.Unlock()
-		var recheck <-chan time.Time
 		switch {
 		case isCurrent(h):
 			return h, nil
 		case refusal != nil:
 			return nil, refusal
-		case h != nil && h.Context().Err() == nil:
-			// A refused handover restores the term without an election.
-			recheck = time.After(backoff(0))
 		}
 		select {
 		case <-changed:
-		case <-recheck:
 		case <-c.ended:
 		case <-ctx.Done():
 			return nil, c.timedOut(contextError(ctx))
@@ -225,8 +233,9 @@ func (c *Candidate) timedOut(err error) error {
 	return waitError(err, "election %q was not won in time", e.name)
 }
 
-// Resign ends the current or suspended term, if any, and waits for its release until ctx ends. The
-// candidate then campaigns again.
+// Resign ends the current or suspended term, if any, and waits for its release until ctx ends, for
+// at most [Options.CloseTimeout]. The candidate then campaigns again. Work that the listener waits
+// for should call [Hold.Release] instead.
 //
 // The listener may call Resign. If a call of the listener is in progress and does not return within
 // 1 s, Resign therefore returns, and the release follows in the background.
@@ -236,32 +245,44 @@ func (c *Candidate) Resign(ctx context.Context) {
 	c.mu.Unlock()
 	if h != nil {
 		h.resign()
-		awaitUnlessListener(ctx, returned, released)
+		c.awaitRelease(ctx, returned, released)
 	}
 }
 
 // Close resigns and stops campaigning. It waits for onChange(false) and the release, with the same
-// exception as [Candidate.Resign]. It is idempotent.
+// limits as [Candidate.Resign]. It is idempotent.
 func (c *Candidate) Close() {
 	c.mu.Lock()
 	returned := c.returned
 	c.mu.Unlock()
 	c.cancel(newError(ErrClosed, "the candidate is closed"))
-	awaitUnlessListener(context.Background(), returned, c.ended)
+	c.awaitRelease(context.Background(), returned, c.ended)
 }
 
-// awaitUnlessListener waits for done, unless the caller may be the listener's call that closes
-// returned, for which done waits.
-func awaitUnlessListener(ctx context.Context, returned, done <-chan struct{}) {
+// awaitRelease waits for done, unless the caller may be the listener's call that closes returned,
+// for which done waits. The wait is bounded, because the listener may also be waiting for the caller.
+func (c *Candidate) awaitRelease(ctx context.Context, returned, done <-chan struct{}) {
+	e := c.campaign.election
+	ctx, cancel := context.WithTimeout(ctx, e.c.closeTimeout)
+	defer cancel()
 	if returned != nil {
 		patience, cancel := context.WithTimeout(ctx, listenerPatience)
 		defer cancel()
-		await(patience, returned)
-		select {
-		case <-returned:
-		default:
+		if await(patience, returned); !isClosed(returned) && ctx.Err() == nil {
 			return
 		}
 	}
 	await(ctx, done)
+	if term := c.latestTerm(); !isClosed(done) && term != nil && !isClosed(term.listened) {
+		e.c.t.log.Warn("baton: a candidate's listener has not returned in time; the release will follow its return", "election", e.name)
+	}
+}
+
+func isClosed(done <-chan struct{}) bool {
+	select {
+	case <-done:
+		return true
+	default:
+		return false
+	}
 }

@@ -2,6 +2,7 @@ package baton_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
@@ -54,6 +55,62 @@ func TestAHandoverIsAReleaseAndARefusedOneKeepsTheLeadership(t *testing.T) {
 	ok(t, h.HandOver(ctx, waiters[1]))
 	ok(t, h.Release(ctx))
 	ok(t, must(second.WaitForLeadership(ctx))(t).Put(ctx, "fenced", nil))
+}
+
+func TestACandidateStopsItsWorkBeforeAHandover(t *testing.T) {
+	ctx, s := start(t)
+	e, leaders := s.Client.Election("e"), make(chan *baton.Leader, 10)
+	c := s.NewClient(unhurried).Election("e").Candidate(ctx, "me", nil, baton.CandidatePriority(1), baton.OnTerm(func(isLeader bool, term *baton.Hold) {
+		if !isLeader {
+			_ = term.Release(ctx)
+			leader, _ := e.Leader(ctx)
+			leaders <- leader
+		}
+	}))
+	h := must(c.WaitForLeadership(ctx))(t)
+	e.Candidate(ctx, "next", nil, baton.CandidatePriority(1))
+	e.Candidate(ctx, "chosen", nil, baton.CandidatePriority(2))
+	awaitWaiters(ctx, t, e, 2)
+	ok(t, h.HandOver(ctx, baton.Participant{Value: "chosen"}))
+	equal(t, len(leaders), 1)
+	equal(t, (<-leaders).Value, "me")
+	equal(t, must(e.Leader(ctx))(t).Value, "chosen")
+}
+
+func TestACandidateRunsAgainAfterARefusedHandover(t *testing.T) {
+	ctx, s := start(t)
+	client, changes := s.NewClient(unhurried), make(chan bool, 10)
+	c := client.Election("e").Candidate(ctx, "me", func(isLeader bool) { changes <- isLeader })
+	first := must(c.WaitForLeadership(ctx))(t)
+	is(t, first.HandOver(ctx, baton.Participant{Value: "absent"}), baton.ErrConflict)
+	isLost(t, first.Check(), baton.LossReleased)
+	equal(t, must(c.WaitForLeadership(ctx))(t).Token(), first.Token())
+	equal(t, []bool{receive(t, changes), receive(t, changes), receive(t, changes)}, []bool{true, false, true})
+	ok(t, client.Health(ctx).Err)
+}
+
+func TestAListenerThatWaitsForTheCallerDoesNotBlockIt(t *testing.T) {
+	ctx, s := start(t)
+	for name, end := range map[string]func(*baton.Candidate){
+		"resign": func(c *baton.Candidate) { c.Resign(ctx) },
+		"close":  (*baton.Candidate).Close,
+	} {
+		lines, logger := newLog()
+		client, returned := s.NewClient(baton.Options{TTL: time.Hour, CloseTimeout: 100 * time.Millisecond, Logger: logger}), make(chan struct{})
+		c := client.Election(name).Candidate(ctx, "me", func(isLeader bool) {
+			if !isLeader {
+				<-returned
+			}
+		})
+		h := must(c.WaitForLeadership(ctx))(t)
+		c.AwaitListener()
+		end(c)
+		contains(t, receive(t, lines), "listener")
+		eventually(t, "the health check fails", func() bool { return errors.Is(client.Health(ctx).Err, baton.ErrBusy) })
+		equal(t, must(s.Client.Election(name).Leader(ctx))(t).Token, h.Token())
+		close(returned)
+		eventually(t, "the client is healthy", func() bool { return client.Health(ctx).Healthy })
+	}
 }
 
 func TestAHandoverInDoubtIsALoss(t *testing.T) {

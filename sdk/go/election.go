@@ -20,7 +20,8 @@ import (
 // Lead outlasts outages. Work that still leads may fail with [ErrUnavailable], [ErrOutcomeUnknown],
 // or a loss with the code [LossSuspended] or [LossRenewalFailed], also wrapped or joined. With
 // [Options.SessionGrace], Lead then confirms the term and calls work again with the same token.
-// Without it, Lead resigns and campaigns again. Lead returns any other result after resigning.
+// Without it, Lead resigns and campaigns again. It also campaigns again if the term was released,
+// and work then returns [context.Canceled] or [ErrLost]. Lead returns any other result after resigning.
 //
 // Lead also ends with ctx, with [ErrClosed] when the client is closed, or with [ErrLost] if ctx carries a hold that is lost.
 func (c *Client) Lead(ctx context.Context, election, value string, work func(context.Context, *Hold) error) error {

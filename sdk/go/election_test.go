@@ -45,6 +45,18 @@ func TestLeadCampaignsAgainOnlyAfterTheWorkHasEnded(t *testing.T) {
 	equal(t, must(s.Client.Election("e").Leader(ctx))(t), nil)
 }
 
+func TestLeadCampaignsAgainAfterAReleaseHasStoppedTheWork(t *testing.T) {
+	ctx, s := start(t)
+	runs := 0
+	ok(t, s.Client.Lead(ctx, "e", "me", func(term context.Context, h *baton.Hold) error {
+		go h.Release(ctx)
+		receive(t, term.Done())
+		runs++
+		return []error{term.Err(), h.Check(), nil}[runs-1]
+	}))
+	equal(t, runs, 3)
+}
+
 func TestCloseKeepsTheLeadershipUntilTheWorkHasEnded(t *testing.T) {
 	ctx, s := start(t)
 	c := s.NewClient(baton.Options{})

@@ -21,10 +21,10 @@ func CandidatePriority(priority int) AcquireOption {
 }
 
 // HandOver transfers a leadership to a waiting candidate that has a [CandidatePriority]. The successor is a waiter from
-// [Election.Status], or a Participant with only a Value. Stop the leader's work first.
+// [Election.Status], or a Participant with only a Value. Success releases the hold, and after [ErrOutcomeUnknown] it is lost.
 //
-// Success releases the hold. After a refusal such as [ErrConflict], the caller still leads. After [ErrOutcomeUnknown], the hold
-// is lost.
+// The term of a [Candidate] first ends, and waits for the listener as in [Hold.Release]. After a refusal such as [ErrConflict],
+// the candidate leads again with a new Hold. Any other leader must stop its work first, and still leads after a refusal.
 func (h *Hold) HandOver(ctx context.Context, to Participant) error {
 	if h.kind != "election" {
 		return newError(ErrInvalid, "cannot hand over %s %q: only an election supports a handover", h.kind, h.name)
@@ -42,12 +42,23 @@ func (h *Hold) surrender(ctx context.Context, path string, body object) error {
 	h.lock()
 	err := cmp.Or(h.errLocked(), h.runError())
 	h.surrendered = h.surrendered || err == nil
+	if err == nil && h.listened != nil {
+		h.handover = make(chan struct{})
+		defer close(h.handover)
+		h.endRunLocked()
+	}
 	h.s.unlock()
 	if err != nil {
 		return err
 	}
+	if h.listened != nil {
+		h.awaitListener(ctx)
+	}
 	body["fencing_token"] = h.token
-	if err = h.s.t.write(ctx, path, body, nil); err == nil {
+	if err = contextError(ctx); err == nil {
+		err = h.s.t.write(ctx, path, body, nil)
+	}
+	if err == nil {
 		_ = h.releaseAs(ctx, OutcomeOK, nil)
 		return nil
 	}
@@ -64,4 +75,22 @@ func (h *Hold) surrender(ctx context.Context, path string, body object) error {
 		h.loseLocked(h.withheld)
 	}
 	return err
+}
+
+// isHandingOver reports whether a candidate's handover is in progress or has succeeded.
+func (h *Hold) isHandingOver() bool {
+	h.s.mu.Lock()
+	defer h.s.mu.Unlock()
+	return h.handover != nil && h.surrendered
+}
+
+// awaitHandover waits for the handover that has ended a candidate's run, and reports whether there is one.
+func (h *Hold) awaitHandover() bool {
+	h.s.mu.Lock()
+	handover := h.handover
+	h.s.mu.Unlock()
+	if handover != nil {
+		<-handover
+	}
+	return handover != nil
 }

@@ -22,6 +22,9 @@ type Hold struct {
 	// listened is closed once a candidate's listener has handled the end of the run. It is nil for
 	// any other hold.
 	listened chan struct{}
+	// handover is set once a candidate's handover has ended the run, and is closed when that call
+	// ends. The session's mutex guards it.
+	handover chan struct{}
 }
 
 // holdState is the part of a hold that the handles of all its runs share.
@@ -147,12 +150,21 @@ func (h *Hold) Release(ctx context.Context) error {
 		return nil
 	}
 	if h.listened != nil {
-		h.resign()
-		margin, cancel := context.WithTimeout(h.s.t.ctx, h.s.stopMargin)
-		defer cancel()
-		await(margin, h.listened)
+		if h.resign(); h.isHandingOver() {
+			// Work that releases at its signal must not preempt the handover. The candidate
+			// releases the term after a refusal.
+			return nil
+		}
+		h.awaitListener(h.s.t.ctx)
 	}
 	return h.releaseAs(ctx, OutcomeOK, nil)
+}
+
+// awaitListener waits up to one stop margin for a candidate's listener.
+func (h *Hold) awaitListener(ctx context.Context) {
+	margin, cancel := context.WithTimeout(ctx, h.s.stopMargin)
+	defer cancel()
+	await(margin, h.listened)
 }
 
 // releaseAs releases the hold, and gives the hooks the outcome of its work unless it was lost.

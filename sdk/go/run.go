@@ -81,6 +81,13 @@ func (h *Hold) giveUp() bool {
 	return !h.superseded
 }
 
+// wasGivenUp reports whether the application has released the hold or handed it over.
+func (h *Hold) wasGivenUp() bool {
+	h.s.mu.Lock()
+	defer h.s.mu.Unlock()
+	return h.givenUp || h.surrendered
+}
+
 // resign tells the work of any run to stop, and keeps a suspended term from resuming.
 func (h *Hold) resign() {
 	h.lock()
