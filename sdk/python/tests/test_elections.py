@@ -1,5 +1,6 @@
 """Background candidates, priorities and handover."""
 
+import asyncio
 import queue
 import threading
 
@@ -102,6 +103,80 @@ def test_a_candidate_with_a_priority_campaigns_again_after_a_handover(client, ot
     assert not first.is_leader
     second.wait_for_leadership(PATIENCE).hand_over(successor(client.election(name)))
     first.wait_for_leadership(PATIENCE)
+
+
+def test_a_candidate_stops_its_work_before_a_handover(baton_server, other, name):
+    calls = queue.Queue()
+
+    def on_term(is_leader, term):
+        if not is_leader:
+            term.release()
+            calls.put([other.election(name).leader().value for _ in range(5)][-1])
+
+    with baton_server.client(ttl=4 * PATIENCE, stop_margin=2 * PATIENCE) as client:
+        term = client.election(name).candidate("a", priority=1, on_term=on_term).wait_for_leadership(PATIENCE)
+        other.election(name).candidate("c", priority=1)
+        other.election(name).candidate("b", priority=2)
+        eventually(lambda: len(other.election(name).status().waiters) == 2)
+        term.hand_over("b")
+        assert calls.get_nowait() == "a"
+        assert other.election(name).leader().value == "b"
+
+
+def test_a_candidate_runs_again_after_a_refused_handover(client, name):
+    changes = queue.Queue()
+    with client.election(name).candidate(on_change=changes.put) as candidate:
+        first = candidate.wait_for_leadership(PATIENCE)
+        with pytest.raises(baton.Conflict):
+            first.hand_over("absent")
+        second = candidate.wait_for_leadership(PATIENCE)
+        assert (first.lost.is_set(), second.lost.is_set(), second.token) == (True, False, first.token)
+        assert client.health().error is None
+    assert [changes.get(timeout=PATIENCE) for _ in range(4)] == [True, False] * 2
+
+
+def test_an_asyncio_candidate_runs_again_after_a_refused_handover(baton_server, name):
+    async def main():
+        changes = []
+        async with baton_server.aio_client() as client:
+            candidate = client.election(name).candidate(on_change=changes.append)
+            first = await candidate.wait_for_leadership(PATIENCE)
+            with pytest.raises(baton.Conflict):
+                await first.hand_over("absent")
+            assert (await candidate.wait_for_leadership(PATIENCE)).token == first.token
+        assert changes == [True, False] * 2
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("action", ["resign", "close"])
+def test_a_listener_that_waits_for_the_caller_does_not_block_it(baton_server, other, name, action, caplog):
+    returned = threading.Event()
+    with baton_server.client(close_timeout=0.1) as client:
+        candidate = client.election(name).candidate(on_change=lambda is_leader: is_leader or returned.wait())
+        try:
+            term = candidate.wait_for_leadership(PATIENCE)
+            getattr(candidate, action)()
+            assert "listener" in caplog.text
+            eventually(lambda: isinstance(client.health().error, baton.Busy))
+            assert other.election(name).leader().token == term.token
+        finally:
+            returned.set()
+        eventually(lambda: client.health().error is None)
+
+
+def test_a_leader_that_another_thread_releases_campaigns_again(client, name):
+    tokens = []
+
+    def lead(term):
+        tokens.append(term.token)
+        if len(tokens) == 1:
+            threading.Thread(target=term.release).start()
+            term.lost.wait(PATIENCE)
+            term.check()
+
+    client.election(name).run(lead)
+    assert tokens[0] < tokens[1]
 
 
 def test_a_refused_handover_keeps_the_leadership(client, name):

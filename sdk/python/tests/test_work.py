@@ -118,7 +118,17 @@ def test_a_listener_that_never_runs_needs_no_thread(client, name):
     with client.lock(name) as held:
         held.on_lost(lambda: None)
         held.put(name, "after the subscription")
-        assert client._run.loop.callbacks._threads == []
+        assert not client._run.loop.callbacks._threads
+
+
+def test_a_listeners_thread_exits_when_idle_and_is_replaced(client, name):
+    threads = []
+    for _ in range(2):
+        with client.lock(name) as held:
+            held.on_lost(lambda: threads.append(threading.current_thread()))
+        thread = eventually(lambda: threads).pop()
+        thread.join(PATIENCE)
+        assert not thread.is_alive()
 
 
 def test_a_listener_can_release_its_hold_and_close_the_client(baton_server, name):

@@ -239,6 +239,8 @@ class Entry(Tenure):
         # Whether a call of this client is ending the hold, or has ended it. The server reports that as a loss.
         self.surrendered = False
         self._withheld: Lost | None = None
+        # Set once a candidate's handover has ended the current run. Fires when that call ends.
+        self.handover: Signal | None = None
         # Whether the client has released the hold under its work, after the maximum hold time or grace period.
         self.evicted = False
         # Reports the end of the hold to the hooks.
@@ -271,7 +273,7 @@ class Entry(Tenure):
     def begin_run(self) -> None:
         """Starts another run under a confirmed hold. The handles of earlier runs stay invalid."""
         self.run += 1
-        self.run_has_ended, self.lost = False, Signal()
+        self.run_has_ended, self.lost, self.handover = False, Signal(), None
 
     def check(self, run: int | None = None) -> None:
         super().check(run)

@@ -99,8 +99,9 @@ class Hold:
     def hand_over(self, to: Participant | str) -> None:
         """Transfers the leadership to a waiter that has a priority, given by `Election.status` or by its value.
 
-        Stop the leader's work first. Success releases the hold. After `Conflict`, the caller still leads. After
-        `OutcomeUnknown`, the hold is lost.
+        Success releases the hold, and after `OutcomeUnknown` it is lost. A background candidate's term first fires
+        `lost` and waits for the listener, like `release`. After a refusal such as `Conflict`, the candidate leads again
+        with a new hold. Any other leader must stop its work first, and still leads after a refusal.
         """
         self._run(functools.partial(self._inner._hand_over, to, this_thread()))
 
@@ -372,11 +373,14 @@ class Candidate:
         return Hold(self._run, self._run(lambda: self._inner.wait_for_leadership(timeout)))
 
     def resign(self) -> None:
-        """Ends the current or suspended term, if any. The candidate then campaigns again."""
+        """Ends the current or suspended term, if any. The candidate then campaigns again.
+
+        Waits for the release up to the close timeout. Work that the listener waits for should call the term's `release`.
+        """
         self._run.clean_up(functools.partial(self._inner._resign, wait=self._can_wait()))
 
     def close(self) -> None:
-        """Resigns and stops campaigning. Idempotent."""
+        """Resigns and stops campaigning, and waits like `resign`. Idempotent."""
         self._run.clean_up(functools.partial(self._inner._close, wait=self._can_wait()))
 
     def _can_wait(self) -> bool:

@@ -33,6 +33,7 @@ from . import gil, green
 Callback = Callable[[], object]
 
 _EXIT_POLL = 0.01
+_CALLBACK_IDLE_TIMEOUT = 1.0
 _runners: weakref.WeakSet[Runner] = weakref.WeakSet()
 
 
@@ -65,14 +66,16 @@ class Signal:
 class Threads:
     """A pool that starts a daemon thread only if all of its threads are busy."""
 
-    def __init__(self, name: str, limit: int) -> None:
+    def __init__(self, name: str, limit: int, idle_timeout: float | None = None) -> None:
+        """Only a pool that never reaches its limit may have an `idle_timeout`, after which a thread exits."""
         self._name = name
         self.limit = limit
-        self._threads: list[threading.Thread] = []
+        self._idle_timeout = idle_timeout
+        self._threads: set[threading.Thread] = set()
         self._queue: queue.Queue[Callback | None] | queue.SimpleQueue[Callback | None]
         # eventlet does not patch SimpleQueue.
         self._queue = queue.Queue() if green.is_patched() else queue.SimpleQueue()
-        # One item for each idle thread. Only the event loop removes items.
+        # One item for each idle thread that no call has reserved.
         self._idle: list[None] = []
 
     def submit(self, work: Callable[[], object]) -> None:
@@ -82,28 +85,43 @@ class Threads:
 
     def _reserve(self) -> None:
         """Sets a thread aside for one call."""
-        if self._idle:
-            self._idle.pop()
-        elif len(self._threads) < self.limit:
+        if not self._take_idle() and len(self._threads) < self.limit:
             thread = threading.Thread(target=self._serve, name=self._name, daemon=True)
             start_thread(thread)
-            self._threads.append(thread)
+            self._threads.add(thread)
+
+    def _take_idle(self) -> bool:
+        """Is atomic, so that a thread cannot exit once a call has reserved it."""
+        try:
+            self._idle.pop()
+        except IndexError:
+            return False
+        return True
 
     def is_current(self) -> bool:
         return threading.current_thread() in self._threads
 
     def shut_down(self) -> None:
         """Lets the threads exit after the queued calls."""
-        for _ in self._threads:
+        for _ in range(len(self._threads)):
             self._queue.put(None)
 
     def join(self) -> None:
-        for thread in self._threads:
+        for thread in self._threads.copy():
             if thread is not threading.current_thread():
                 thread.join()
 
+    def _next(self) -> Callback | None:
+        while True:
+            try:
+                return self._queue.get(timeout=self._idle_timeout)
+            except queue.Empty:
+                if self._take_idle():
+                    self._threads.discard(threading.current_thread())
+                    return None
+
     def _serve(self) -> None:
-        while work := self._queue.get():
+        while work := self._next():
             try:
                 work()
             except BaseException:
@@ -189,7 +207,7 @@ class _Loop:
 
     def __init__(self) -> None:
         # Runs the listeners of holds and candidates. It grows, so that one hold's listener never delays another's.
-        self.callbacks = Threads("baton-callbacks", sys.maxsize)
+        self.callbacks = Threads("baton-callbacks", sys.maxsize, _CALLBACK_IDLE_TIMEOUT)
         # Separate threads, so that a slow listener delays no loss callback and distorts no hook's timing.
         self.listeners = Threads("baton-listeners", 1)
         self.hooks = Threads("baton-hooks", 1)

@@ -100,8 +100,10 @@ class Campaign:
         return None
 
     async def end_run(self, term: Hold, error: Exception | None) -> Hold | None:
-        """Ends the handle of a run. Returns that of another run if the term has outlasted an outage."""
+        """Ends the handle of a run. Returns that of another run if the term has outlasted an outage or handover."""
         entry, engine = term._entry, self._claimant.engine()
+        if entry.handover:
+            await entry.handover.wait()
         phase, loss = entry.phase(), entry.loss()
         self._has_failed = error is not None and not entry.error()
         entry.end_run()
@@ -109,7 +111,8 @@ class Campaign:
             return None
         if self._has_failed and self._is_background and error is not None:
             self.retries.fail(error)
-        is_in_doubt = phase == "held" and entry.session.grace > 0 and _is_outage(error)
+        was_refused = entry.handover and not entry.surrendered and error is None
+        is_in_doubt = phase == "held" and (was_refused or (entry.session.grace > 0 and _is_outage(error)))
         due = now() + backoff(_RERUN_BACKOFF) if is_in_doubt else -math.inf
         if self._has_failed or (loss and loss.code in _LOCAL_LOSSES):
             # The work that the run has started needs time to stop.

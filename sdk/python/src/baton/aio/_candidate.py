@@ -16,7 +16,7 @@ from .._core.listeners import Listeners
 from .._core.log import log
 from .._core.pickling import ProcessLocal
 from .._core.supervisor import supervise
-from .._core.timing import ALLOWANCE, Signal, backoff, now, wait_any
+from .._core.timing import ALLOWANCE, Signal, now, wait_any
 from .._core.wire import Json
 from .._core.work import current_enclosure
 from ..errors import BatonError, Busy, Closed, Lost
@@ -44,6 +44,8 @@ class Candidate(ProcessLocal):
         self._error: BatonError | None = None
         self._elected = Signal()
         self._finished = Signal()
+        # When the listener will have kept an ended term for the close timeout. None unless it keeps one.
+        self._listener_due: float | None = None
         # The threaded client replaces this, to keep the listener off the event loop.
         self._new_listeners: Callable[[], Listeners] = Listeners.on_event_loop
 
@@ -91,9 +93,7 @@ class Candidate(ProcessLocal):
                 raise self._error or Closed("the candidate is closed, or belongs to the parent of this forked process")
             if refused.is_set() and (refusal := self._campaign.retries.error()):
                 raise refusal
-            # A refused handover restores a term without an election, so `_elected` alone is not enough.
-            wake = min(deadline, now() + backoff(0)) if self._term and not self._term.lost.is_set() else deadline
-            if not await wait_any(wake, self._elected, refused, self._finished) and now() >= deadline:
+            if not await wait_any(deadline, self._elected, refused, self._finished):
                 # Only the cluster can tell a wait behind another leader from an outage.
                 await engine.read_by(deadline + ALLOWANCE, "/v1/line", {"election": self._claimant.name})
                 if term := self.leadership:
@@ -102,11 +102,14 @@ class Candidate(ProcessLocal):
         return term
 
     async def resign(self) -> None:
-        """Ends the current or suspended term, if any. The candidate then campaigns again."""
+        """Ends the current or suspended term, if any. The candidate then campaigns again.
+
+        Waits for the release up to the close timeout.
+        """
         await self._resign(wait=True)
 
     async def close(self) -> None:
-        """Resigns and stops campaigning. Idempotent."""
+        """Resigns and stops campaigning, and waits like `resign`. Idempotent."""
         await self._close(wait=True)
 
     async def _resign(self, *, wait: bool) -> None:
@@ -114,13 +117,27 @@ class Candidate(ProcessLocal):
             if not self._term._entry.ended:
                 self._term._entry.dismiss(Lost("the candidate has resigned", "RELEASED"))
             if wait:
-                await wait_any(math.inf, self._campaign.released, self._finished)
+                await self._await_release(self._campaign.released, self._finished)
 
     async def _close(self, *, wait: bool) -> None:
         if self._engine is self._claimant.engine():
             self._stopping._set()
             if wait:
-                await self._finished.wait()
+                await self._await_release(self._finished)
+
+    async def _await_release(self, *done: Signal) -> None:
+        """The wait is bounded, because the listener may be waiting for the caller."""
+        deadline = now() + self._claimant.engine().config.close_timeout
+        if not await wait_any(deadline, *done) and self._listener_due is not None:
+            log.warning("%s; the release will follow its return", self._listener_error())
+
+    def _listener_error(self) -> Busy:
+        return Busy(f"the listener of the candidate in {self._claimant} has not returned within the close timeout")
+
+    def _check_health(self) -> BatonError | None:
+        if self._listener_due is not None and now() >= self._listener_due:
+            return self._listener_error()
+        return self._campaign.retries.error()
 
     def __await__(self) -> Generator[Any, None, Candidate]:
         return self.__aenter__().__await__()
@@ -142,14 +159,14 @@ class Candidate(ProcessLocal):
         # The enclosing block can end before the next campaign would notice its loss.
         enclosure.watch(self._fail)
         engine.stopping._subscribe(self._stopping._set)
-        engine.health_checks.add(self._campaign.retries.error)
+        engine.health_checks.add(self._check_health)
         try:
             # The session's tasks inherit the owner with the context, and must not keep the candidate alive.
             await supervise(f"the candidate in {self._claimant}", lambda: self._campaign.lead(serve, object()))
         except BatonError as error:
             self._fail(error)
         finally:
-            engine.health_checks.discard(self._campaign.retries.error)
+            engine.health_checks.discard(self._check_health)
             engine.stopping._unsubscribe(self._stopping._set)
             enclosure.unwatch()
 
@@ -169,15 +186,18 @@ class Candidate(ProcessLocal):
             try:
                 listener(True, term)
             except Exception as error:
-                failures.append(error)
-                listeners.post(entry.end_run)
+                # After a handover's signal, `Lost` is the listener's way to stop.
+                if not (isinstance(error, Lost) and entry.handover):
+                    failures.append(error)
+                    listeners.post(entry.end_run)
 
         def stop() -> None:
             entry.end_run()
             if listener:
+                self._listener_due = now() + self._claimant.engine().config.close_timeout
                 context.run(listeners.add, lambda: listener(False, term))
 
-        self._term = term
+        self._term, term._has_candidate = term, True
         self._elected._pulse()
         if listener:
             context.run(listeners.add, lambda: start(listener))
@@ -185,6 +205,7 @@ class Candidate(ProcessLocal):
         term.lost._subscribe(stop)
         await term.lost.wait()
         await listeners.wait(math.inf)
+        self._listener_due = None
         if failures:
             raise failures[0]
 

@@ -29,6 +29,7 @@ class Hold(ProcessLocal):
         self._ticket = ticket
         self._entry = entry
         self._run = entry.run
+        self._has_candidate = False
         self.token: int = entry.token
         """Fencing token, greater than that of every earlier exclusive holder."""
         self.key: bytes = base64.b64decode(entry.key)
@@ -92,7 +93,12 @@ class Hold(ProcessLocal):
         await self._release(asyncio.current_task())
 
     async def _release(self, caller: object) -> None:
-        if self._is_latest() and (error := await self._claimant.release_early(self._ticket, caller)):
+        if not self._is_latest():
+            return
+        if self._entry.handover and self._entry.surrendered:
+            # Work that releases at its signal must not preempt the handover. The candidate releases after that call.
+            self._entry.dismiss(Lost("the hold has been released", "RELEASED"))
+        elif error := await self._claimant.release_early(self._ticket, caller):
             raise error
 
     async def put(self, key: Data, value: Data) -> None:
@@ -145,8 +151,9 @@ class Hold(ProcessLocal):
     async def hand_over(self, to: Participant | str) -> None:
         """Transfers the leadership to a waiter that has a priority, given by `Election.status` or by its value.
 
-        Stop the leader's work first. Success releases the hold. After `Conflict`, the caller still leads. After
-        `OutcomeUnknown`, the hold is lost.
+        Success releases the hold, and after `OutcomeUnknown` it is lost. A background candidate's term first fires
+        `lost` and waits for the listener, like `release`. After a refusal such as `Conflict`, the candidate leads again
+        with a new hold. Any other leader must stop its work first, and still leads after a refusal.
         """
         await self._hand_over(to, asyncio.current_task())
 
@@ -157,12 +164,21 @@ class Hold(ProcessLocal):
         await self._surrender("/v1/hand-over", {"election": self._claimant.name, **successor}, caller)
 
     async def _surrender(self, path: str, body: Json, caller: object) -> None:
-        """Sends a write that ends the hold on the server, and then releases the hold's ID."""
+        """Sends a write that ends the hold on the server, and then releases the hold's ID unless a candidate does."""
         self.check()
         request = Request(path, {**body, "fencing_token": str(self.token)}, request_id(), write=True)
-        with self._entry.surrender(request):
-            await self._claimant.engine().send(request)
-        await self._release(caller)
+        entry, finished = self._entry, Signal()
+        try:
+            with entry.surrender(request):
+                if self._has_candidate:
+                    entry.handover = finished
+                    entry.end_run()
+                    await entry.await_listeners(caller)
+                await self._claimant.engine().send(request)
+        finally:
+            finished._set()
+        if not self._has_candidate:
+            await self._release(caller)
 
     def _outside_wait_queue(self, key: Data) -> Data:
         """Rejects a key under the lock's name, which would count as a holder that never releases."""
