@@ -31,7 +31,8 @@ def test_there_is_no_leader_until_a_fault_ends(single, fault, remedy):
 
 
 def test_expiring_a_session_loses_its_holds(single, name):
-    client = single.client(single.endpoints["m0"], ttl=2 * PATIENCE)
+    # No renewal is due during the test, so the session's stream must report the expiry.
+    client = single.client(single.endpoints["m0"], ttl=10 * PATIENCE)
     with pytest.raises(baton.Invalid, match="no session"):
         single.expire_session(client)
     lock = client.lock(name)

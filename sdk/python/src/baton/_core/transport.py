@@ -12,7 +12,7 @@ from collections.abc import Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Literal
 
-from ..errors import BatonError, Closed, Denied, Invalid, OutcomeUnknown, QuotaExceeded, Unavailable, Unsupported
+from ..errors import BatonError, Closed, Denied, Invalid, Lost, OutcomeUnknown, QuotaExceeded, Unavailable, Unsupported
 from . import batch, hedge, wire
 from .batch import Batch, Batcher
 from .config import Config
@@ -289,6 +289,9 @@ class Transport:
                 except Interrupted:
                     cause = "the client failed over"
                 except (OSError, BatonError) as error:
+                    # An idle session would reopen its stream only after the next renewal.
+                    if request.is_session_stream and isinstance(error, Lost):
+                        raise
                     # Any other cause is for the next attempt to find, if it persists.
                     cause = str(error)
                     if isinstance(error, Unavailable) and error.reason == "UNAVAILABLE":
