@@ -30,7 +30,7 @@ func TestARunOnceWaiterGetsAResultThatWasForgotten(t *testing.T) {
 		_, _ = once.Forget(ctx)
 		forward.ServeHTTP(w, r)
 	})
-	result := must(p.client(t, baton.Options{}).Once("task").Run(ctx, func(context.Context, *baton.Hold) ([]byte, error) {
+	result := must(p.client(t, baton.Options{}).Patient().Once("task").Run(ctx, func(context.Context, *baton.Hold) ([]byte, error) {
 		return []byte("second"), nil
 	}))(t)
 	equal(t, string(result), "first")
