@@ -375,7 +375,7 @@ class Candidate:
     def resign(self) -> None:
         """Ends the current or suspended term, if any. The candidate then campaigns again.
 
-        Waits for the release up to the close timeout. Work that the listener waits for should call the term's `release`.
+        Waits for the release up to the close timeout. The leader's own work should call the term's `release`.
         """
         self._run.clean_up(functools.partial(self._inner._resign, wait=self._can_wait()))
 
