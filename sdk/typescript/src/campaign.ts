@@ -15,8 +15,8 @@ import { enclosing, Tenure } from "./tenure.js";
 const LOCAL_LOSSES: unknown[] = ["RENEWAL_FAILED", "SUSPENDED", "TIME_LIMIT"];
 
 /**
- * Returns the wait after an outage error. A callback may fail again at once, such as on another
- * cluster.
+ * Returns the wait after an outage error or a refused handover. A callback may fail again at once,
+ * such as on another cluster.
  */
 const outagePause = (): number => 200 * (1 + Math.random());
 
@@ -24,9 +24,16 @@ type Callback<T> = (term: Leadership, grant: Grant) => T | PromiseLike<T>;
 
 /**
  * The outcome of a run. It has failed if it threw while its hold was neither lost, suspended nor
- * told to stop.
+ * told to stop. It was released if it stopped at the signal of a release or a handover.
  */
-type Ending<T> = { kind: "returned"; result: T } | { kind: "failed" | "interrupted"; error: unknown };
+type Ending<T> = { kind: "returned"; result: T } | { kind: "failed" | "interrupted" | "released"; error: unknown };
+
+/** Classifies a run that has thrown `error`. */
+function classify(grant: Grant, error: unknown): "failed" | "interrupted" | "released" {
+  if (grant.phase() === "suspended" || grant.wasLost) return "interrupted";
+  const isStop = error instanceof Lost || (error instanceof Error && (error.name === "AbortError" || error.cause instanceof Lost));
+  return grant.run.isGivenUp && isStop ? "released" : "failed";
+}
 
 /** Wins terms, and decides what follows each run of the leader's callback. */
 export class Campaign {
@@ -83,7 +90,7 @@ export class Campaign {
         this.#log("the term has ended", ending.kind === "returned" ? loss : ending.error);
       } else if (ending.kind === "returned") {
         if (!this.#retries) return ending.result;
-      } else {
+      } else if (ending.kind !== "released") {
         const delay = isOutage(ending.error) ? outagePause() : this.#retries?.delay;
         if (delay === undefined) throw ending.error;
         this.#log("the term has failed", ending.error);
@@ -143,7 +150,7 @@ export class Campaign {
     }
   }
 
-  /** Runs the callback for as long as the term outlasts outages, and then releases the term. */
+  /** Runs the callback for as long as the term outlasts outages and refused handovers, and then releases the term. */
   async #repeat<T>(grant: Grant, callback: Callback<T>): Promise<Ending<T>> {
     for (;;) {
       const term = new Leadership(this.#core, grant);
@@ -152,10 +159,10 @@ export class Campaign {
         if (grant.run.reason) throw grant.run.reason;
         ending = { kind: "returned", result: await callback(term, grant) };
       } catch (error) {
-        ending = { kind: grant.phase() === "suspended" || grant.wasLost ? "interrupted" : "failed", error };
+        ending = { kind: classify(grant, error), error };
       }
       if (!(await this.#endRun(grant, ending))) {
-        if (ending.kind !== "returned") grant.failure = ending;
+        if (ending.kind !== "returned" && ending.kind !== "released") grant.failure = ending;
         await term.release().catch(() => undefined);
         return ending;
       }
@@ -169,16 +176,20 @@ export class Campaign {
    * confirmed for another run.
    */
   async #endRun(grant: Grant, ending: Ending<unknown>): Promise<boolean> {
+    const { handover } = grant.run;
+    if (handover) await handover.settled;
+    if (handover?.hasDeferredRelease) return false;
     const [{ run, session }, phase, loss] = [grant, grant.phase(), Tenure.lossOf([grant])];
     run.end();
     const hasFailed = ending.kind === "failed";
     if (hasFailed) this.#retries?.fail(ending.error);
-    const isInDoubt = hasFailed && phase === "held" && session.grace > 0 && isOutage(ending.error);
+    const wasRefused = handover !== undefined && !grant.loss();
+    const isInDoubt = phase === "held" && (hasFailed ? session.grace > 0 && isOutage(ending.error) : wasRefused);
     const margin = hasFailed || LOCAL_LOSSES.includes(loss?.code) ? run.signalledAt + session.stopMargin - now() : 0;
     const wait = Math.max(margin, isInDoubt ? outagePause() : 0);
     if (wait > 0) await race(grant.whenReleased(), [this.#core.transport.closed], wait).catch(() => undefined);
     if (!isInDoubt && phase !== "suspended") return false;
-    if (ending.kind !== "returned") this.#log("confirming the term", ending.error);
+    if (ending.kind !== "returned" && ending.kind !== "released") this.#log("confirming the term", ending.error);
     if (grant.phase() === "held") await grant.confirm(this.#core);
     await grant.resume(this.#core).catch(() => undefined);
     return grant.phase() === "held";

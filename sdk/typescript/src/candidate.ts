@@ -15,9 +15,6 @@ import { outsideInnermost } from "./tenure.js";
 import * as validate from "./validate.js";
 import { int64 } from "./wire.js";
 
-/** A refused handover restores a term without an election, so a waiter polls during a handover. */
-const HANDOVER_POLL_INTERVAL = 25;
-
 /** The call of a listener that has started the caller. */
 const announced = new AsyncLocalStorage<{ grant: Grant; isPending: boolean }>();
 
@@ -26,8 +23,9 @@ export interface CandidateOptions extends RunOptions {
    * Called with the term when it begins, and again after its signal has aborted. Each call waits
    * until the previous one has settled, and so do the release and `Client.close`. An error at the
    * start ends the term, and one at the end is only logged. Called from the listener or from work
-   * that it started, `resign` and both `close` methods resolve at once. A suspension ends a term,
-   * and the next one can have the same token.
+   * that it started, `resign` and both `close` methods resolve at once. A suspension or a refused
+   * handover ends a term, and the next one can have the same token. `Client.health` reports `Busy`
+   * while a call is still pending `closeTimeout` after the signal.
    */
   onChange?: ((isLeader: boolean, term: Leadership) => unknown) | undefined;
 }
@@ -48,6 +46,8 @@ export class Candidate implements AsyncDisposable {
   /** The current or last term. */
   #term: { leadership: Leadership; grant: Grant; run: Run } | undefined;
   #elected: PromiseWithResolvers<void> = Promise.withResolvers();
+  /** Set from the start of a term until the listener's second call has settled. */
+  #isServing = false;
 
   /** @internal */
   constructor(core: Core, resource: Resource, options: CandidateOptions) {
@@ -106,29 +106,47 @@ export class Candidate implements AsyncDisposable {
       const { leadership } = this;
       if (leadership) return leadership;
       if (hasResponded) throw new Busy(`${describe(this.#resource)} is busy after ${timeout} ms`);
-      const wait = Math.min(deadline - now(), this.#term?.run.isEnded === false ? HANDOVER_POLL_INTERVAL : Infinity);
-      const outcome = await foreground(race(this.#elected.promise, [signal, this.#ended.signal, this.#campaign.refused], wait));
-      if (outcome !== TIMED_OUT || now() < deadline) continue;
+      const signals = [signal, this.#ended.signal, this.#campaign.refused];
+      if ((await foreground(race(this.#elected.promise, signals, deadline - now()))) !== TIMED_OUT) continue;
       // Only the cluster can tell another leader from an outage.
       await this.#core.transport.call("/v1/line", { election: this.#resource.name }, { timeout: ALLOWANCE, signals: [signal] });
       hasResponded = true;
     }
   }
 
-  /** Ends the current or suspended term, if any. The candidate then campaigns again. */
+  /**
+   * Ends the current or suspended term, if any. The candidate then campaigns again. Waits for at
+   * most `closeTimeout`. The release still waits for `onChange` after that.
+   */
   async resign(): Promise<void> {
     const resigned = this.#campaign.resign();
-    if (!this.#isInListener()) await resigned;
+    if (!this.#isInListener()) await this.#awaitStop("resign", resigned);
   }
 
-  /** Resigns and stops campaigning. Idempotent. */
+  /** Resigns and stops campaigning. Waits as `resign` does. Idempotent. */
   close(): Promise<void> {
     this.#stopping.abort();
-    return this.#isInListener() ? Promise.resolve() : this.#done;
+    return this.#isInListener() ? Promise.resolve() : this.#awaitStop("close", this.#done);
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
+  }
+
+  async #awaitStop(method: string, stopped: Promise<void>): Promise<void> {
+    const { settings } = this.#core;
+    if ((await foreground(race(stopped, [], settings.closeTimeout))) === TIMED_OUT && this.#isServing) {
+      settings.warn(`${describe(this.#resource)}: ${method}() timed out: the release still waits for the onChange listener`);
+    }
+  }
+
+  /** Fails while the listener keeps the candidate in a term that ended more than `closeTimeout` ago. */
+  #checkListener({ signalledAt }: Run): Busy | undefined {
+    const { closeTimeout } = this.#core.settings;
+    if (now() - signalledAt <= closeTimeout) return undefined;
+    return new Busy(
+      `${describe(this.#resource)}: the onChange listener has not settled ${closeTimeout} ms after the end of its term`,
+    );
   }
 
   /** Whether the end of the term may be waiting for the caller. */
@@ -146,6 +164,9 @@ export class Candidate implements AsyncDisposable {
       const call = announced.getStore();
       if (call?.grant !== grant || !call.isPending) await foreground(race(stopped.promise, [], session.stopMargin));
     };
+    const healthCheck = (): Busy | undefined => this.#checkListener(run);
+    this.#core.healthChecks.add(healthCheck);
+    this.#isServing = true;
     this.#term = { leadership, grant, run };
     this.#elected.resolve();
     this.#elected = Promise.withResolvers();
@@ -155,6 +176,8 @@ export class Candidate implements AsyncDisposable {
     } finally {
       run.end();
       await this.#notify(false, leadership, grant).catch((error: unknown) => this.#warn("onChange failed", error));
+      this.#isServing = false;
+      this.#core.healthChecks.delete(healthCheck);
       stopped.resolve();
     }
   }

@@ -281,10 +281,14 @@ export class Grant extends Tenure<Session> implements TrackedHold {
     }));
   }
 
-  /** Sends a write that ends the hold on the server. After a failure, the hold stays valid only if the write certainly had no effect. */
-  async surrender({ transport }: Core, path: string, body: object): Promise<void> {
+  /**
+   * Sends a write that ends the hold on the server, after `stopWork` if given. After a failure, the
+   * hold stays valid only if the write certainly had no effect.
+   */
+  async surrender({ transport }: Core, path: string, body: object, stopWork?: () => Promise<unknown>): Promise<void> {
     this.check();
     const surrender: { withheld?: Lost; isInDoubt?: boolean } = (this.#surrender = {});
+    if (stopWork) await stopWork();
     try {
       await transport.write(path, { ...body, fencing_token: this.token }, { onDoubt: () => (surrender.isInDoubt = true) });
     } catch (cause) {

@@ -159,6 +159,12 @@ export class Hold implements AsyncDisposable {
   async release(): Promise<void> {
     const [grant, run] = [this.#grant, this.#run];
     if (run !== grant.run) return;
+    if (run.handover?.isPending) {
+      // Work may react to a handover's signal with a release, which must not overtake the handover.
+      run.handover.hasDeferredRelease = true;
+      return;
+    }
+    run.isGivenUp = true;
     if (run.awaitListeners) {
       run.end();
       await run.awaitListeners();

@@ -7,6 +7,8 @@ import type { Participant } from "./inspection.js";
 import * as validate from "./validate.js";
 import { int64, type Place } from "./wire.js";
 
+const HANDOVER_PATH = "/v1/hand-over";
+
 /** The leader of an election. */
 export interface Leader {
   /** The value that the leader proclaims. */
@@ -39,8 +41,14 @@ export class Leadership extends Hold {
   }
 
   /**
-   * Transfers the leadership to a waiter that has a priority, given by `Election.status` or by its value. Stop the leader's work first.
-   * Success releases the hold. After `Conflict`, the caller still leads, unless `check` throws. After `OutcomeUnknown`, the hold is lost.
+   * Transfers the leadership to a waiter that has a priority, given by `Election.status` or by its
+   * value. Success releases the hold. After `OutcomeUnknown`, the hold is lost.
+   *
+   * A background candidate's term first aborts `signal` and waits for `onChange`, as `release` does.
+   * After a refusal such as `Conflict`, the candidate leads again with the same token and a new handle.
+   *
+   * With any other term, stop the leader's work first. After `Conflict`, the caller still leads,
+   * unless `check` throws.
    */
   async handOver(to: Participant | string): Promise<void> {
     const isParticipant = validate.isObject(to) && typeof to.session === "bigint";
@@ -48,8 +56,30 @@ export class Leadership extends Hold {
       validate.rule("a candidate's value, or a waiter from status()", (value) => typeof value === "string")(to, "successor");
     const successor = typeof to === "string" ? { value: to } : { session: to.session };
     this.check();
-    await this.#grant.surrender(this.#core, "/v1/hand-over", { election: this.name, ...successor });
+    const body = { election: this.name, ...successor };
+    const { awaitListeners } = this.#grant.run;
+    if (awaitListeners) await this.#stopAndHandOver(body, awaitListeners);
+    else await this.#grant.surrender(this.#core, HANDOVER_PATH, body);
     await this.release();
+  }
+
+  /** The candidate's loop keeps the term until this handover has settled. */
+  async #stopAndHandOver(body: object, awaitListeners: () => Promise<unknown>): Promise<void> {
+    const { run } = this.#grant;
+    const settled: PromiseWithResolvers<void> = Promise.withResolvers();
+    run.handover = { settled: settled.promise, isPending: true, hasDeferredRelease: false };
+    run.isGivenUp = true;
+    try {
+      await this.#grant.surrender(this.#core, HANDOVER_PATH, body, () => {
+        run.end();
+        return awaitListeners();
+      });
+      // The successor leads, so the release has no reason to wait again.
+      run.awaitListeners = undefined;
+    } finally {
+      run.handover.isPending = false;
+      settled.resolve();
+    }
   }
 
   /** Gives up the leadership. Same as `release`. */

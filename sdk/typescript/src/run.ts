@@ -7,8 +7,12 @@ import type { Lost } from "./errors.js";
 export class Run {
   /** When the signal aborted, on the clock of `now`. */
   signalledAt = Infinity;
-  /** Set if a release has to wait for listeners. */
+  /** Set in a background candidate's run, whose release or handover has to wait for the listener. */
   awaitListeners: (() => Promise<unknown>) | undefined;
+  /** Whether the application has ended the run with a release or a handover. */
+  isGivenUp = false;
+  /** Set once a background candidate's handover has begun. `settled` never rejects. */
+  handover: { settled: Promise<void>; isPending: boolean; hasDeferredRelease: boolean } | undefined;
   #isEnded = false;
   #loss: Lost | undefined;
   #stop: AbortController | undefined;

@@ -2,9 +2,9 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { setImmediate } from "node:timers/promises";
+import { setImmediate, setTimeout } from "node:timers/promises";
 
-import { Lost, type Client, type Hook, type Leadership } from "baton-client";
+import { Busy, Conflict, Lost, type Client, type Hook, type Leadership } from "baton-client";
 
 import { aborted, connect, faulty, Gate, hang, server, skipMargin, unique, until } from "./support.js";
 
@@ -138,6 +138,87 @@ test("a listener that releases its term does not wait for itself", async (t) => 
   let calls = 0;
   election.candidate("a", { onChange: (_, term) => ++calls === 1 && term.resign().then(resigned.open) });
   await resigned.opened;
+});
+
+test("a candidate's handover waits for its listener, even if the work releases the term", async (t) => {
+  const [proxy, name, events] = [await faulty(t), unique(), [] as string[]];
+  proxy.faults.set("/v1/hand-over", (call) => (events.push("handover"), call.forward()));
+  const election = (await connect(t, { endpoints: proxy.endpoint, ttl: HOUR })).election(name);
+  const onChange = async (isLeader: boolean, term: Leadership): Promise<void> => {
+    if (isLeader) return;
+    await term.release();
+    events.push(`stopped under ${(await election.leader())?.value}`);
+  };
+  const term = await election.candidate("a", { onChange }).waitForLeadership();
+  const successor = (await connect(t)).election(name).candidate("b", { priority: 1 });
+  await until(async () => (await election.status()).waiters.length === 1);
+  await term.handOver("b");
+  await successor.waitForLeadership();
+  assert.deepEqual(events, ["stopped under a", "handover"]);
+});
+
+test("a candidate's refused handover starts another run with the same token", async (t) => {
+  const [election, changes] = [(await connect(t, { ttl: HOUR })).election(unique()), [] as boolean[]];
+  const candidate = election.candidate("a", {
+    onChange: (isLeader, { signal }) => changes.push(isLeader) && isLeader && setTimeout(HOUR, null, { signal }),
+  });
+  const first = await candidate.waitForLeadership();
+  await assert.rejects(first.handOver("absent"), Conflict);
+  const second = await candidate.waitForLeadership();
+  assert.deepEqual([first.signal.aborted, second.token, changes], [true, first.token, [true, false, true]]);
+  await second.put(unique(), "");
+});
+
+test("a release during a handover takes effect after its refusal", async (t) => {
+  const election = (await connect(t)).election(unique());
+  const candidate = election.candidate("a");
+  const first = await candidate.waitForLeadership();
+  await Promise.all([assert.rejects(first.handOver("absent"), Conflict), first.release()]);
+  assert.ok((await candidate.waitForLeadership()).token > first.token);
+});
+
+test("a listener that hands its term over does not wait for itself", async (t) => {
+  const [election, refusal] = [(await connect(t, { ttl: HOUR })).election(unique()), Promise.withResolvers()];
+  let calls = 0;
+  election.candidate("a", { onChange: (_, term) => ++calls === 1 && term.handOver("absent").catch(refusal.resolve) });
+  assert.ok((await refusal.promise) instanceof Conflict);
+  await until(() => calls === 3);
+});
+
+test("resign and close stop waiting for a hung listener, which keeps the term and fails the health check", async (t) => {
+  const [hung, log] = [new Gate(), [] as string[]];
+  const client = await connect(t, { ttl: HOUR, closeTimeout: 10, logger: { warn: (line) => log.push(line) } });
+  const election = client.election(unique());
+  const candidate = election.candidate("a", { onChange: (isLeader) => isLeader || hung.opened });
+  const { token } = await candidate.waitForLeadership();
+  await candidate.resign();
+  await candidate.close();
+  assert.equal(log.filter((line) => line.includes("onChange listener")).length, 2);
+  assert.ok((await client.health()).error instanceof Busy);
+  assert.equal((await election.leader())?.token, token);
+  hung.open();
+  await until(async () => (await election.leader()) === null);
+  assert.equal((await client.health()).healthy, true);
+});
+
+test("a leader that stops at the signal of a release campaigns again, and has not failed", async (t) => {
+  const [name, log] = [unique(), [] as string[]];
+  const election = (await connect(t, { ttl: HOUR, logger: { warn: (line) => line.includes(name) && log.push(line) } })).election(
+    name,
+  );
+  const started = Promise.withResolvers<Leadership>();
+  let runs = 0;
+  const running = election.run("a", (term) => {
+    started.resolve(term);
+    return ++runs === 1 ? setTimeout(HOUR, 0n, { signal: term.signal }) : term.token;
+  });
+  const first = await started.promise;
+  await first.release();
+  assert.ok(((await running) ?? 0n) > first.token);
+  const candidate = election.candidate("a", { onChange: (isLeader, { signal }) => isLeader && setTimeout(HOUR, null, { signal }) });
+  await (await candidate.waitForLeadership()).release();
+  await candidate.waitForLeadership();
+  assert.deepEqual(log, []);
 });
 
 test("a listener that fails at the start ends its term, and the candidate campaigns again", async (t) => {
