@@ -31,7 +31,10 @@ final class Campaign {
     /** Whether the task's thread waits for a term, which only an interrupt ends. */
     private boolean waiting;
 
-    /** Creates a campaign. With {@code endsWithWork}, it ends when the work returns although it could have gone on. */
+    /**
+     * Creates a campaign. With {@code endsWithWork}, it ends when the work returns although it could have gone on.
+     * Otherwise the work calls a background candidate's listener, for which a release or a handover waits.
+     */
     Campaign(Acquirable candidacy, Task task, Acquirable.Action<Exception> work, boolean endsWithWork) {
         this.candidacy = candidacy;
         this.task = task;
@@ -121,6 +124,26 @@ final class Campaign {
         Hold handle = new Hold(hold);
         hold.failure = null;
         recover();
+        Run run = handle.run();
+        if (endsWithWork) {
+            perform(handle);
+        } else {
+            // Both steps precede the publication of the handle, which another thread may hand over at once.
+            run.endAtSignal();
+            hold.listeners.call(() -> perform(handle));
+            Threads.uninterruptibly(() -> hold.waiters.await(Clock.NEVER, () -> run.handover != Run.Handover.PENDING));
+        }
+        boolean failed = hold.loss() == null && hold.failure != null && !hold.surrendered && !run.interruptedByHandover;
+        run.end();
+        if (failed) {
+            task.retries.fail(hold.failure);
+        }
+        return failed;
+    }
+
+    /** Publishes the handle, runs the work, and records its exception. */
+    private void perform(Hold handle) {
+        HoldState hold = handle.state;
         term = handle;
         waiters.wake();
         try {
@@ -132,19 +155,21 @@ final class Campaign {
         } catch (Throwable e) {
             hold.failure = e;
         }
-        boolean failed = hold.loss() == null && hold.failure != null && !hold.surrendered;
-        hold.run.end();
-        if (failed) {
-            task.retries.fail(hold.failure);
-        }
-        return failed;
     }
 
-    /** Gives the last run's work time to stop. Returns whether the term has outlasted an outage, and has a new run. */
+    /**
+     * Gives the last run's work time to stop. Returns whether the term has outlasted an outage or a refused handover,
+     * and has a new run.
+     */
     private boolean outlasts(HoldState hold, boolean failed) {
+        if (hold.run.hasDeferredRelease) {
+            return false;
+        }
         HoldState.Phase phase = hold.phase();
         LostException loss = hold.scope.loss();
-        boolean inDoubt = phase == HoldState.Phase.HELD && hold.session.grace > 0 && isOutage(hold.failure);
+        boolean triedHandover = !failed && hold.run.handover == Run.Handover.SETTLED;
+        boolean inDoubt =
+                phase == HoldState.Phase.HELD && (triedHandover || hold.session.grace > 0 && isOutage(hold.failure));
         long due = Clock.after(inDoubt ? rerunDelay() : 0);
         if (failed || loss != null && LOCAL_LOSSES.contains(loss.code())) {
             due = Math.max(due, hold.run.signalledAt() + hold.session.stopMargin);
@@ -192,7 +217,7 @@ final class Campaign {
         LostException loss = hold.scope.loss();
         if (isStop && loss != null) {
             task.log(reaction, loss.about(hold));
-        } else if (error != null && !(isStop && hold.knownLoss() != null)) {
+        } else if (error != null && !(isStop && (hold.knownLoss() != null || hold.run.interruptedByHandover))) {
             task.log(reaction, error);
         }
     }

@@ -6,6 +6,8 @@ import java.util.Optional;
 import java.util.OptionalLong;
 import java.util.concurrent.ExecutionException;
 import java.util.function.BiConsumer;
+import java.util.function.BooleanSupplier;
+import java.util.function.Supplier;
 
 /**
  * A running campaign that survives outages and losses. See {@link Election#run} and {@link Election#candidate}.
@@ -16,11 +18,12 @@ import java.util.function.BiConsumer;
 public final class Candidate implements AutoCloseable {
     private static final LostException RESIGNING =
             new LostException(LostException.Code.RELEASED, "the candidate is resigning");
-    /** The wait for a term also polls, because nothing announces a refused handover or the end of the thread. */
+    /** The wait for a term also polls, because nothing announces a callback's refused handover or the thread's end. */
     private static final long POLL_INTERVAL = Clock.millis(100);
 
     private final Acquirable candidacy;
     private final Context context;
+    private final String workName;
     private final Task task;
     private final Campaign campaign;
 
@@ -29,8 +32,8 @@ public final class Candidate implements AutoCloseable {
         this.candidacy = candidacy;
         context = candidacy.context;
         task = new Task(context, "candidate", "the candidate in " + HoldState.describe(candidacy.request));
-        Acquirable.Action<Exception> lead =
-                work != null ? work : term -> term.state.listeners.call(() -> announce(term, listener));
+        workName = work != null ? "callback" : "listener";
+        Acquirable.Action<Exception> lead = work != null ? work : term -> announce(term, listener);
         campaign = new Campaign(candidacy, task, lead, work != null);
         task.start(() -> task.supervise(campaign::run), new Shutdown.Loop(campaign::stop, 0));
     }
@@ -38,7 +41,8 @@ public final class Candidate implements AutoCloseable {
     /** The work of a candidate that has a listener. Throws the exception of the listener's first call. */
     private void announce(Hold term, BiConsumer<Boolean, Hold> listener) {
         Run run = term.run();
-        run.endAtSignal();
+        Supplier<Optional<BatonException>> healthCheck = () -> checkListener(run);
+        context.healthChecks.add(healthCheck);
         // Whatever the listener starts is not nested in the term.
         task.enter();
         try {
@@ -49,7 +53,17 @@ public final class Candidate implements AutoCloseable {
             // The interrupt that signals the end of the term must not cut the listener's cleanup short.
             Thread.interrupted();
             Threads.shielded(() -> listener.accept(false, term));
+            context.healthChecks.remove(healthCheck);
         }
+    }
+
+    /** Fails once the listener has kept the candidate in an ended term for longer than the close timeout. */
+    private Optional<BatonException> checkListener(Run run) {
+        if (!run.isSignalled() || Clock.now() - run.signalledAt() <= context.settings.closeTimeout) {
+            return Optional.empty();
+        }
+        return Optional.of(new BusyException("the listener of the candidate in " + HoldState.describe(candidacy.request)
+                + " has not returned within the close timeout after the end of its term"));
     }
 
     /** Reads the clock, and returns whether this candidate leads. */
@@ -129,7 +143,8 @@ public final class Candidate implements AutoCloseable {
 
     /**
      * Ends the current or suspended term, if any, as {@link #close} does. The candidate then campaigns again. Called
-     * from the work or a listener, it returns at once.
+     * from the work or a listener, it returns at once. A thread for which the listener waits must call the term's
+     * {@link Hold#close} instead, which waits for only one stop margin.
      */
     public void resign() throws InterruptedException {
         Hold current = campaign.term;
@@ -137,10 +152,22 @@ public final class Candidate implements AutoCloseable {
             return;
         }
         current.state.dismiss(RESIGNING);
-        if (mayWait()) {
-            campaign.waiters.await(
-                    Clock.NEVER, () -> campaign.term.state != current.state || campaign.served == current.state);
+        BooleanSupplier isReleased = () -> campaign.term.state != current.state || campaign.served == current.state;
+        if (mayWait() && !campaign.waiters.await(stopDeadline(), isReleased)) {
+            logTimeout("resign");
         }
+    }
+
+    /** Allows for the release after work that takes the whole close timeout. */
+    private long stopDeadline() {
+        return Clock.plus(Clock.after(context.settings.closeTimeout), Transport.ALLOWANCE);
+    }
+
+    private void logTimeout(String method) {
+        Threads.LOG.log(
+                Level.WARNING,
+                method + "() timed out, so " + HoldState.describe(candidacy.request) + " stays held until its "
+                        + workName + " has returned");
     }
 
     /** Returns false in a thread that the release may be waiting for. */
@@ -167,11 +194,8 @@ public final class Candidate implements AutoCloseable {
     @Override
     public void close() {
         campaign.stop();
-        long deadline = Clock.plus(Clock.after(context.settings.closeTimeout), Transport.ALLOWANCE);
-        if (mayWait() && !task.joinUnlessExiting(deadline)) {
-            Threads.LOG.log(
-                    Level.WARNING,
-                    "close() timed out, so " + HoldState.describe(candidacy.request) + " stays held under its work");
+        if (mayWait() && !task.joinUnlessExiting(stopDeadline())) {
+            logTimeout("close");
         }
     }
 }

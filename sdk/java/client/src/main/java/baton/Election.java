@@ -70,10 +70,11 @@ public final class Election {
 
     /**
      * Like {@link #candidate(String)}, and passes true to {@code onChange} when a term begins and false when it ends.
-     * A suspension ends a term, and the next one can have the same token.
+     * A suspension or a refused handover ends a term, and the next one can have the same token.
      *
      * <p>The calls run in order, in the candidate's thread. The end of the term interrupts a call with true, and an
      * exception of that call ends the term. The candidate resigns only after the call with false has returned.
+     * {@link Client#health} reports {@link BusyException} while that takes longer than the close timeout.
      */
     public Candidate candidate(String value, Consumer<Boolean> onChange) {
         Objects.requireNonNull(onChange, "onChange");

@@ -66,7 +66,8 @@ public abstract sealed class Grant permits Hold, Job {
      * {@link Client#close} finds it unreleased. A {@linkplain Hold#resume resumed} hold has a new signal.
      *
      * <p>The actions of {@code thenRun}, {@code thenAccept} and {@code whenComplete} run in the order in which they
-     * were added, and delay no other hold. The release waits up to one stop margin for them.
+     * were added, and delay no other hold. The release waits up to one stop margin for them. Other stages, such as
+     * {@code thenApply} and {@code handle}, run in no defined order, and the release may not wait for them.
      */
     public final CompletableFuture<LostException> whenLost() {
         return run().whenLost();

@@ -273,7 +273,8 @@ abstract class GrantState {
         }
     }
 
-    private void interruptWork() {
+    /** Interrupts the callback's thread. Hold the monitor. */
+    final void interruptWork() {
         if (working != null) {
             interruptSent = true;
             working.interrupt();

@@ -95,9 +95,13 @@ public final class Hold extends Grant implements AutoCloseable {
 
     /**
      * Transfers the leadership to a waiter from {@link Election#status} that has a {@linkplain Election#priority
-     * priority}. Stop the leader's work first. Success releases the hold, as {@link #close} does.
+     * priority}. Success releases the hold, as {@link #close} does.
      *
-     * @throws ConflictException if there is no such candidate; the caller still leads
+     * <p>The term of an {@link Election#candidate} first completes {@link #whenLost} and waits for the listener, for up
+     * to one stop margin. After a refusal, the candidate leads again with the same token and a new handle. With any
+     * other term, stop the leader's work first.
+     *
+     * @throws ConflictException if there is no such candidate; the leadership stays with the caller
      * @throws OutcomeUnknownException if the handover may have happened; the hold is lost
      */
     public void handOver(LockStatus.Participant successor) {

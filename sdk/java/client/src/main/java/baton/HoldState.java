@@ -16,6 +16,8 @@ final class HoldState extends GrantState {
     /** Keeps a fenced write within the server's limit on the comparisons of a transaction. */
     private static final int MAX_ENCLOSING_FENCES = 63;
 
+    private static final String HANDOVER_PATH = "/v1/hand-over";
+
     private static final List<String> KINDS =
             List.of("lock", "semaphore", "election", "service", "group", "shard_group");
 
@@ -423,14 +425,47 @@ final class HoldState extends GrantState {
         if (!request.has("election")) {
             throw new InvalidException("cannot hand over " + this + ": only an election supports a handover");
         }
-        surrender("/v1/hand-over", successor.with("election", request.text("election")));
+        Json body = successor.with("election", request.text("election"));
+        Run stopped = beginHandover();
+        if (stopped == null) {
+            surrender(HANDOVER_PATH, body);
+            return;
+        }
+        try {
+            awaitListeners();
+            sendSurrender(HANDOVER_PATH, body);
+            release(context.settings.timeout);
+        } finally {
+            synchronized (monitor) {
+                stopped.handover = Run.Handover.SETTLED;
+            }
+            waiters.wake();
+        }
+    }
+
+    /** Ends and returns a background candidate's run, whose loop then waits for the handover. Else returns null. */
+    private Run beginHandover() {
+        check();
+        synchronized (monitor) {
+            Run current = run;
+            if (!current.endsAtSignal()) {
+                return null;
+            } else if (current.hasEnded()) {
+                throw Run.ENDED.about(this);
+            }
+            surrendered = true;
+            current.handover = Run.Handover.PENDING;
+            if (!isOwn()) {
+                current.interruptedByHandover = true;
+                interruptWork();
+            }
+            current.end();
+            return current;
+        }
     }
 
     /** Sends a write that ends the hold on the server. The hold stays valid only if that certainly had no effect. */
     void surrender(String path, Json body) {
-        Call call = context.transport
-                .newCall(path, body.with("fencing_token", token()))
-                .write();
         check();
         synchronized (monitor) {
             if (surrendered) {
@@ -438,12 +473,23 @@ final class HoldState extends GrantState {
             }
             surrendered = true;
         }
+        sendSurrender(path, body);
+        stopWork();
+        release(context.settings.timeout);
+    }
+
+    /** Sends the write of a surrender, and clears {@link #surrendered} if it fails. */
+    private void sendSurrender(String path, Json body) {
+        Call call = null;
         try {
+            call = context.transport
+                    .newCall(path, body.with("fencing_token", token()))
+                    .write();
             context.transport.run(call);
         } catch (Throwable e) {
             if (e instanceof LostException cause) {
                 lose(cause);
-            } else if (call.isUncertain()) {
+            } else if (call != null && call.isUncertain()) {
                 lose(new LostException(LostException.Code.RELEASED, path + " may have ended the hold"));
             }
             LostException reported;
@@ -456,12 +502,17 @@ final class HoldState extends GrantState {
             }
             throw e;
         }
-        stopWork();
-        release(context.settings.timeout);
     }
 
     /** See {@link Hold#close}. */
     void close() {
+        synchronized (monitor) {
+            if (run.handover == Run.Handover.PENDING) {
+                // Work may react to a handover's signal with a release, which must not overtake the handover.
+                run.hasDeferredRelease = true;
+                return;
+            }
+        }
         LostException cause = giveBack();
         if (cause != null && (cause != TAKEN_AWAY || isOwn())) {
             throw cause.about(this);

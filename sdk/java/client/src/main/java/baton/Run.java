@@ -6,6 +6,13 @@ import java.util.concurrent.CompletableFuture;
 final class Run {
     static final LostException ENDED = new LostException(LostException.Code.RELEASED, "the work under it has ended");
 
+    /** Changes only in a background candidate's run, which a handover ends before it sends the write. */
+    volatile Handover handover = Handover.NONE;
+    /** Whether another thread's handover has interrupted the run. An exception is then not a failure. */
+    volatile boolean interruptedByHandover;
+    /** Whether the application has released the hold while the handover was pending. */
+    volatile boolean hasDeferredRelease;
+
     private final GrantState grant;
     // The grant's monitor guards all changes.
     private volatile boolean ended;
@@ -14,6 +21,12 @@ final class Run {
     private volatile long signalledAt;
     /** Null until the application asks for it, so that an unwatched signal needs no thread. */
     private LossSignal future;
+
+    enum Handover {
+        NONE,
+        PENDING,
+        SETTLED
+    }
 
     Run(GrantState grant) {
         this.grant = grant;
@@ -73,6 +86,11 @@ final class Run {
             endsAtSignal = true;
             ended |= cause != null;
         }
+    }
+
+    /** Returns whether this is a background candidate's run. Hold the grant's monitor. */
+    boolean endsAtSignal() {
+        return endsAtSignal;
     }
 
     /** Gives the run of a resumed hold a new signal. Hold the grant's monitor. */

@@ -9,6 +9,7 @@ import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import baton.BusyException;
 import baton.Candidate;
 import baton.Client;
 import baton.ConflictException;
@@ -151,6 +152,120 @@ class ElectionTest {
             assertThrows(ConflictException.class, () -> term.handOver("absent"));
             term.check();
         }
+    }
+
+    @Test
+    void aCandidatesHandoverWaitsForItsListenerEvenIfTheWorkReleasesTheTerm(BatonServer server, Client other)
+            throws Exception {
+        Election observed = other.election("drained");
+        CompletableFuture<String> leaderAtStop = new CompletableFuture<>();
+        try (Client client = server.clientBuilder().ttl(Duration.ofHours(1)).build()) {
+            Candidate candidate = client.election("drained").candidate("a", (leads, term) -> {
+                if (!leads) {
+                    term.close();
+                    leaderAtStop.complete(observed.leader().orElseThrow().value());
+                }
+            });
+            Hold term = candidate.awaitLeadership();
+            Candidate successor = observed.priority(1).candidate("b");
+            await(() -> observed.status().waiters().size() == 1);
+            term.handOver("b");
+            assertEquals("a", leaderAtStop.getNow("no stop"));
+            successor.awaitLeadership();
+        }
+    }
+
+    @Test
+    void aCandidatesRefusedHandoverInterruptsTheListenerAndStartsAnotherRun(Client client) throws Exception {
+        BlockingQueue<Boolean> changes = new LinkedBlockingQueue<>();
+        try (Candidate candidate = client.election("rerun").candidate("a", leads -> {
+            changes.add(leads);
+            if (leads) {
+                throw new IllegalStateException(
+                        assertThrows(InterruptedException.class, Support::sleepUntilInterrupted));
+            }
+        })) {
+            Hold first = candidate.awaitLeadership();
+            assertThrows(ConflictException.class, () -> first.handOver("absent"));
+            assertTrue(first.whenLost().isDone());
+            assertEquals(List.of(true, false, true), List.of(changes.take(), changes.take(), changes.take()));
+            Hold second = candidate.awaitLeadership();
+            assertEquals(first.token(), second.token());
+            second.put("rerun", "x");
+        }
+    }
+
+    @Test
+    void aReleaseDuringAHandoverTakesEffectAfterItsRefusal(BatonServer server) throws Exception {
+        try (Client client = server.clientBuilder().ttl(Duration.ofHours(1)).build()) {
+            Candidate candidate = client.election("deferred").candidate("a", (leads, term) -> {
+                if (!leads) {
+                    term.close();
+                }
+            });
+            Hold first = candidate.awaitLeadership();
+            assertThrows(ConflictException.class, () -> first.handOver("absent"));
+            assertTrue(candidate.awaitLeadership().token() > first.token());
+        }
+    }
+
+    @Test
+    void aListenerThatHandsItsTermOverDoesNotWaitForItself(BatonServer server) throws Exception {
+        BlockingQueue<Long> tokens = new LinkedBlockingQueue<>();
+        AtomicBoolean isFirst = new AtomicBoolean(true);
+        try (Client client = server.clientBuilder().ttl(Duration.ofHours(1)).build()) {
+            client.election("inside").candidate("a", (leads, term) -> {
+                if (isFirst.getAndSet(false)) {
+                    assertThrows(ConflictException.class, () -> term.handOver("absent"));
+                }
+                if (leads) {
+                    tokens.add(term.token());
+                }
+            });
+            assertEquals(tokens.take(), tokens.take());
+        }
+    }
+
+    @Test
+    void resignStopsWaitingForAHungListenerThatKeepsTheTermAndFailsTheHealthCheck(BatonServer server) throws Exception {
+        CompletableFuture<Void> resumed = new CompletableFuture<>();
+        CountDownLatch elected = new CountDownLatch(1);
+        try (Client client = server.clientBuilder()
+                .ttl(Duration.ofHours(1))
+                .closeTimeout(Support.BRIEF)
+                .build()) {
+            Election election = client.election("hung");
+            Candidate candidate = election.candidate("a", leads -> {
+                elected.countDown();
+                if (!leads) {
+                    resumed.join();
+                }
+            });
+            elected.await();
+            long token = candidate.awaitLeadership().token();
+            candidate.resign();
+            assertInstanceOf(BusyException.class, client.health().error().orElseThrow());
+            assertEquals(token, election.leader().orElseThrow().token());
+            resumed.complete(null);
+            assertTrue(candidate.awaitLeadership().token() > token);
+            assertEquals(Optional.empty(), client.health().error());
+        }
+    }
+
+    @Test
+    void anAwaitedCandidateCampaignsAgainAfterAnotherThreadHasReleasedItsTerm(Client client) throws Exception {
+        AtomicBoolean isFirst = new AtomicBoolean(true);
+        CountDownLatch ledAgain = new CountDownLatch(1);
+        client.election("released")
+                .run("a", term -> {
+                    if (isFirst.getAndSet(false)) {
+                        Thread.ofVirtual().start(term::close);
+                        sleepUntilInterrupted();
+                    }
+                    ledAgain.countDown();
+                })
+                .await();
+        assertEquals(0, ledAgain.getCount());
     }
 
     @Test
