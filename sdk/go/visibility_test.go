@@ -22,7 +22,8 @@ func TestListenersSeeRiskLossAndRecoveryInOrder(t *testing.T) {
 	})
 	equal(t, c.State(), baton.StateIdle)
 	p.set("/v1/session/renew", badGateway)
-	ok(t, c.Health(ctx).Err)
+	// This opens the session, which may be at risk by the time that the call returns.
+	c.Health(ctx)
 	equal(t, receive(t, states), baton.StateConnected)
 	equal(t, receive(t, states), baton.StateAtRisk)
 	is(t, c.Health(ctx).Err, baton.ErrUnavailable)
