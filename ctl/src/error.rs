@@ -75,6 +75,11 @@ impl Failure {
         self
     }
 
+    /// Whether waiting can end the failure. A rejected certificate needs an operator.
+    pub fn is_outage(&self) -> bool {
+        self.is_transient && certificate_hint(&self.text).is_none()
+    }
+
     /// Replaces the exit code.
     #[must_use]
     pub fn with_code(mut self, code: u8) -> Self {

@@ -81,7 +81,7 @@ impl Options {
         let state = *session.state().borrow();
         let is_cut_off = matches!(state, SessionState::Lost(LossReason::DeadlinePassed));
         let is_removed = matches!(failure.code, LOST | NOT_ACQUIRED) && !is_cut_off;
-        self.timeout.is_none() && failure.is_transient && !is_removed
+        self.timeout.is_none() && failure.is_outage() && !is_removed
     }
 
     /// Opens the next session of a wait that has ended with `failure`, however long the cluster is
@@ -106,7 +106,7 @@ impl Options {
                     .await
                     .map_err(Failure::from)
                 {
-                    Err(failure) if failure.is_transient => {}
+                    Err(failure) if failure.is_outage() => {}
                     opened => return opened,
                 }
             }
