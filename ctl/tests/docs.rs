@@ -93,7 +93,8 @@ fn run_isolated(script: &str) -> Output {
     let path = std::env::var("PATH").expect("a path");
     Command::new("unshare")
         .args(UNSHARE_FLAGS.split(' '))
-        .args(["timeout", &LIMIT.as_secs().to_string(), "bash", "-c"])
+        // The recovery page waits out the old holders many times.
+        .args(["timeout", &(2 * LIMIT.as_secs()).to_string(), "bash", "-c"])
         .arg(script)
         .current_dir(directory.path())
         .env(

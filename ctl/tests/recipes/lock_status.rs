@@ -37,9 +37,15 @@ impl Queues {
         let session = Session::open(&self.client, Duration::from_secs(3600));
         let session = session.await.unwrap();
         let id = session.id();
-        let put = |directory| Put::new(format!("{directory}/{id}"), "").lease(id.lease());
-        let txn = directories.iter().map(put).fold(Txn::new(), Txn::then);
-        self.client.txn(txn).await.unwrap();
+        let put = |directory: &&str| Put::new(format!("{directory}/{id}"), "").lease(id.lease());
+        // A candidate's key is older than the leader's key that its election creates.
+        let (candidacies, others): (Vec<_>, Vec<_>) = directories
+            .iter()
+            .partition(|it| it.contains("/candidates/"));
+        for directories in [candidacies, others] {
+            let txn = directories.into_iter().map(put).fold(Txn::new(), Txn::then);
+            self.client.txn(txn).await.unwrap();
+        }
         self.sessions.push(session);
         id.to_string()
     }
