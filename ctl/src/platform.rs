@@ -31,10 +31,17 @@ pub fn has_live_process(group: Pid) -> bool {
     processes().is_none_or(|processes| processes.iter().any(is_live_member))
 }
 
-/// Makes this process the parent of its orphaned descendants, so that it can still find them. Does nothing on macOS.
+/// Makes this process the parent of its orphaned descendants, so that it can still find them.
+/// Does nothing without `/proc`, where their zombies could be neither found nor reaped.
 pub fn adopt_orphans() {
     #[cfg(target_os = "linux")]
-    let _ = rustix::process::set_child_subreaper(Some(rustix::process::getpid()));
+    if has_proc() {
+        let _ = rustix::process::set_child_subreaper(Some(rustix::process::getpid()));
+    }
+}
+
+fn has_proc() -> bool {
+    Path::new("/proc/self/stat").exists()
 }
 
 /// An entry of the process table.
@@ -52,7 +59,7 @@ pub struct Process {
 /// Lists all processes, or returns `None` without `/proc`.
 pub fn processes() -> Option<Vec<Process>> {
     let entries = std::fs::read_dir("/proc").ok();
-    let entries = entries.filter(|_| Path::new("/proc/self/stat").exists())?;
+    let entries = entries.filter(|_| has_proc())?;
     let pid = |text: &str| Pid::from_raw(text.parse::<i32>().ok()?.max(0));
     let processes = entries.flatten().filter_map(|entry| {
         let own = pid(entry.file_name().to_str()?)?;
