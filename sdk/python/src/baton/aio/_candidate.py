@@ -32,9 +32,9 @@ class Candidate(ProcessLocal):
 
     _refusal = ("a candidate", "pass the election, and campaign in the other process")
 
-    def __init__(self, claimant: Claimant, listener: TermListener | None) -> None:
+    def __init__(self, claimant: Claimant, on_change: TermListener | None) -> None:
         self._claimant = claimant
-        self._listener = listener
+        self._listener = on_change
         self._stopping = Signal()
         self._campaign = Campaign(claimant, self._stopping, is_background=True)
         # The engine that runs the campaign. A forked child has another.
