@@ -26,7 +26,8 @@ class Driver:
         self.client = client
         self.holds: dict[int, Any] = {}
         self.inboxes: dict[int, asyncio.Queue[Command]] = {}
-        self.blocks: set[int] = set()
+        # Whether each open block is nested in another.
+        self.blocks: dict[int, bool] = {}
         self.candidates: dict[int, baton.aio.Candidate] = {}
         self.tasks: dict[int, asyncio.Task[None]] = {}
         # The `acquire` command and the reporting task of each watched bare hold.
@@ -58,7 +59,7 @@ class Driver:
     async def work(self, command: Command, held: baton.aio.Hold | baton.aio.Job) -> None:
         number = self.begin(command, held)
         signalled = None
-        self.blocks.add(number)
+        self.blocks[number] = "run" in command
         try:
             while True:
                 try:
@@ -70,7 +71,7 @@ class Driver:
                         emit(command, "signal", work=number)
                     signalled = held.lost
         finally:
-            self.blocks.remove(number)
+            del self.blocks[number]
 
     def watch(self, command: Command, number: int) -> None:
         async def report(lost: baton.aio.Signal) -> None:
@@ -121,7 +122,13 @@ class Driver:
 
     async def op_resume(self, command: Command) -> dict[str, str]:
         number = command["work"]
-        await self.holds[number].resume()
+        try:
+            await self.holds[number].resume()
+        except asyncio.CancelledError:
+            # The enclosing block has cancelled the task too, and an application would get its `Lost`.
+            if self.blocks.get(number):
+                self.holds[number].check()
+            raise
         if number in self.watchers:
             self.watch(self.watchers[number][0], number)
         return {"token": str(self.holds[number].token)}
