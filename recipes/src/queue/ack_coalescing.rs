@@ -45,7 +45,7 @@ impl AckCoalescer {
             join_all(batches).await;
         }
         // The sender is dropped only if the runtime shuts down.
-        next.await.unwrap_or(Err(Error::Lost(LossReason::Closed)))
+        next.await.unwrap_or(Err(Error::lost(LossReason::Closed)))
     }
 }
 

@@ -52,7 +52,7 @@ impl SessionQueue {
                 jobs = self.wait_as_head(limit) => return jobs,
                 reason = removed => {
                     if !matches!(reason, LossReason::Removed | LossReason::Suspended) {
-                        return Err(Error::Lost(reason));
+                        return Err(Error::lost(reason));
                     }
                     tracing::info!(queue = self.name(), "rejoining the wait queue at the back: {reason}");
                 }

@@ -15,8 +15,8 @@ use super::new_job::NewJob;
 use super::view::{self, QueueView};
 use crate::dedup::Lanes;
 use crate::resource::{Recipe, Resource, client_for, explain};
-use crate::session::{Binding, Shared};
-use crate::{Error, Name, Session, SessionManager, wall_clock};
+use crate::session::Shared;
+use crate::{Baton, Error, Name, Session, wall_clock};
 
 /// Maximum estimated size of a request with more than one job.
 pub(super) const BYTES_MAX: usize = 1 << 20;
@@ -36,7 +36,7 @@ type PushMiddleware = Arc<dyn Fn(&str, NewJob) -> NewJob + Send + Sync>;
 /// lower it.
 #[derive(Clone)]
 pub struct Queue {
-    pub(super) binding: Binding,
+    pub(super) baton: Baton,
     keys: Arc<Keys>,
     /// The state in the most recent session, shared with the clones.
     latest: Arc<Mutex<Option<Arc<Inner>>>>,
@@ -96,31 +96,15 @@ impl fmt::Debug for Queue {
     }
 }
 
-impl SessionManager {
+impl Baton {
     /// Returns the queue with this name.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the name is empty or contains a `/`.
     pub fn queue(&self, name: impl Into<String>) -> Result<Queue, Error> {
-        Binding::from(self).queue(&name.into())
-    }
-}
-
-impl Session {
-    /// Like [`SessionManager::queue`], but the result ends with this session.
-    ///
-    /// # Errors
-    /// As [`SessionManager::queue`].
-    pub fn queue(&self, name: impl Into<String>) -> Result<Queue, Error> {
-        Binding::from(self).queue(&name.into())
-    }
-}
-
-impl Binding {
-    fn queue(self, name: &str) -> Result<Queue, Error> {
         Ok(Queue {
-            binding: self,
-            keys: Arc::new(view::keys_of(name)?),
+            baton: self.clone(),
+            keys: Arc::new(view::keys_of(&name.into())?),
             latest: Arc::default(),
             overrides: Arc::default(),
             middleware: None,
@@ -140,7 +124,7 @@ impl Queue {
     /// Returns a handle for inspecting and managing this queue.
     pub fn view(&self) -> QueueView {
         QueueView {
-            client: client_for(self.binding.client(), self.resource()),
+            client: client_for(self.baton.client(), self.resource()),
             keys: Keys::clone(&self.keys),
         }
     }
@@ -151,7 +135,7 @@ impl Queue {
 
     /// Names the queue in an error.
     pub(super) fn explain(&self, error: Error) -> Error {
-        explain(error, self.binding.client(), &self.resource())
+        explain(error, self.baton.client(), &self.resource()).naming(self.name())
     }
 
     /// Sets the maximum number of attempts, after which a job is [dead-lettered](Self::dead_jobs). The default is that of the
@@ -216,7 +200,7 @@ impl Queue {
 
     /// Returns the queue in the current session.
     pub(super) async fn bind(&self) -> Result<SessionQueue, Error> {
-        Ok(self.in_session(self.binding.session().await?))
+        Ok(self.in_session(self.baton.call_session().await?))
     }
 
     pub(super) fn in_session(&self, session: Session) -> SessionQueue {

@@ -258,10 +258,10 @@ impl Job {
     /// [`Error::Lost`] if the job is already lost.
     pub fn heartbeat(&self) -> Result<(), Error> {
         if let Some(reason) = self.loss() {
-            return Err(Error::Lost(reason));
+            return Err(Error::lost(reason));
         }
         match self.monitor.get().and_then(Monitor::timer) {
-            Some(timer) if !timer.restart() => Err(Error::Lost(LossReason::TimeLimit)),
+            Some(timer) if !timer.restart() => Err(Error::lost(LossReason::TimeLimit)),
             _ => Ok(()),
         }
     }

@@ -41,7 +41,7 @@ impl Queue {
             let queue = self.in_session(session);
             async move { queue.pop_many(most).await }
         };
-        let jobs = Box::pin(self.binding.rejoin(pop)).await;
+        let jobs = Box::pin(self.baton.rejoin(pop)).await;
         jobs.map_err(|error| self.explain(error))
     }
 

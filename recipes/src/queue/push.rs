@@ -78,7 +78,7 @@ impl Queue {
         let jobs: Vec<NewJob> = jobs.into_iter().map(intercept).collect();
         jobs.iter().try_for_each(NewJob::validate)?;
         let names = jobs.iter().flat_map(|job| order_names(self.name(), job));
-        let order = self.binding.push_order();
+        let order = self.baton.push_order();
         let mut turn = order.join(names, |previous| BatchedPush::new(self, &jobs, previous));
         let queue = self.clone();
         run_detached(async move {

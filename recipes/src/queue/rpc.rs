@@ -48,8 +48,7 @@ pub(super) fn is_stale(refusal: &Refusal) -> bool {
 
 /// Whether a push was refused because its queue is at its capacity.
 pub(super) fn is_full(refusal: &Refusal) -> bool {
-    refusal.code == Code::ResourceExhausted
-        && refusal.message.starts_with("baton: the queue has no room")
+    refusal.reason == "QUEUE_FULL"
 }
 
 /// Returns the error for a `feature` that the portable path lacks.
@@ -58,13 +57,12 @@ pub(super) fn unsupported(feature: &str) -> Error {
         "cannot use {feature} on etcd, through its gRPC proxy or in a namespace: connect to Baton \
          directly, without a namespace"
     );
-    let code = Code::Unimplemented;
-    ClientError::Refused(Refusal { code, message }).into()
+    ClientError::Refused(Refusal::new(Code::Unimplemented, message)).into()
 }
 
 /// Fails unless `client` takes the server path, which `feature` needs.
 pub(super) async fn require_baton(client: &Client, feature: &str) -> Result<(), Error> {
-    match client.has_baton_api().await? {
+    match client.is_baton().await? {
         true => Ok(()),
         false => Err(unsupported(feature)),
     }
@@ -91,7 +89,7 @@ impl SessionQueue {
     where
         F: Future<Output = Result<T, ClientError>>,
     {
-        let is_unconfirmed = matches!(&result, Err(Error::Lost(it)) if it.is_unconfirmed());
+        let is_unconfirmed = matches!(&result, Err(Error::Lost { reason, .. }) if reason.is_unconfirmed());
         let Some(phase) = self.worker.as_ref().filter(|_| is_unconfirmed) else {
             return result;
         };
@@ -132,7 +130,7 @@ impl SessionQueue {
         match result {
             Err(error) if is_refusal(&error, Refusal::is_lease_not_found) => {
                 self.inner.session().check_now();
-                Err(Error::Lost(LossReason::Revoked))
+                Err(Error::lost(LossReason::Revoked))
             }
             result => result,
         }
@@ -158,7 +156,7 @@ impl SessionQueue {
             // A late attempt would claim again once the jobs of this response are gone.
             Ok(_) => request.most == Some(0),
             // Claims end with the session.
-            Err(error) => matches!(error, Error::Lost(_)) && request.acknowledge.is_empty(),
+            Err(error) => matches!(error, Error::Lost { .. }) && request.acknowledge.is_empty(),
         };
         if is_final || !call.is_in_doubt() {
             return result;

@@ -313,7 +313,7 @@ impl QueueView {
     /// A read failed.
     pub async fn job(&self, id: &JobId) -> Result<Option<JobInfo>, Error> {
         // The server has an index of the blocked and delayed jobs, which the portable path must scan.
-        if self.client.has_baton_api().await? {
+        if self.client.is_baton().await? {
             return match Box::pin(self.poll_job(id, Duration::ZERO)).await {
                 Err(error) if is_refusal(&error, |it| it.code == Code::NotFound) => Ok(None),
                 found => found.map(Some),

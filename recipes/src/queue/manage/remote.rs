@@ -45,7 +45,7 @@ impl Reader for Remote<'_> {
     }
 
     async fn indexed_keys(&self, keys: &Keys, ids: &[String]) -> Result<Option<Vec<Bytes>>, Error> {
-        if !self.0.has_baton_api().await? {
+        if !self.0.is_baton().await? {
             return Ok(None);
         }
         let mut found = Vec::new();

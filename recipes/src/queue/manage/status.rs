@@ -93,7 +93,7 @@ impl QueueView {
     /// # Errors
     /// A read failed.
     pub async fn list(client: &Client) -> Result<Vec<QueueStatus>, Error> {
-        if !client.has_baton_api().await? {
+        if !client.is_baton().await? {
             return Self::list_by_keys(client).await;
         }
         let (mut queues, mut after) = (Vec::new(), String::new());
@@ -126,7 +126,7 @@ impl QueueView {
     /// The read failed.
     pub async fn status(&self) -> Result<QueueStatus, Error> {
         // Only a member has the counts of tenants and sets.
-        let info = if self.client.has_baton_api().await? {
+        let info = if self.client.is_baton().await? {
             let queue = self.keys.name().to_owned();
             self.client.get_queue(pb::GetQueueRequest { queue }).await?
         } else {

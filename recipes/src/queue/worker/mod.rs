@@ -300,18 +300,18 @@ impl Worker {
             }
         };
         let (shutdown, cutoff) = (shutdown.shared(), cutoff.shared());
-        let (binding, mut backoff) = (&self.queue.binding, Backoff::new());
+        let (baton, mut backoff) = (&self.queue.baton, Backoff::new());
         loop {
             let session = tokio::select! {
                 biased;
-                session = binding.next_session() => session?,
+                session = baton.next_session() => session?,
                 () = shutdown.clone() => return Ok(()),
             };
             let control = Control(watch::Sender::new(Phase::Running));
             let tasks = self.tasks(session, handler.clone(), control.0.subscribe());
             let tasks = Arc::new(tasks.await?);
             match Box::pin(supervise(tasks, control, shutdown.clone(), cutoff.clone())).await {
-                Err(error) if binding.outlives(&error) => {
+                Err(error) if baton.outlives(&error) => {
                     tracing::warn!(queue = self.queue.name(), "restarting the worker: {error}");
                 }
                 result => return result,
@@ -335,7 +335,7 @@ impl Worker {
         let first = self.queue.in_session(session.clone());
         let mut queues = vec![(first.clone(), self.weight)];
         for (other, weight) in &self.others {
-            let other = match other.binding.is_same(&self.queue.binding) {
+            let other = match other.baton.is_same(&self.queue.baton) {
                 true => other.in_session(session.clone()),
                 false => other.bind().await?,
             };
@@ -427,6 +427,6 @@ fn joined(task: Result<Result<(), Error>, tokio::task::JoinError>) -> Result<(),
     task.unwrap_or_else(|error| match error.try_into_panic() {
         Ok(panic) => std::panic::resume_unwind(panic),
         // The runtime is shutting down.
-        Err(_) => Err(Error::Lost(LossReason::Closed)),
+        Err(_) => Err(Error::lost(LossReason::Closed)),
     })
 }

@@ -44,7 +44,7 @@ pub(super) async fn settle(
         Verdict::Postpone(delay) => postpone(job, delay).await,
     };
     let settled = settled.unwrap_or_else(|error| match error {
-        Error::Lost(reason) => Settled::Lost(reason),
+        Error::Lost { reason, .. } => Settled::Lost(reason),
         Error::Stale { .. } => Settled::Lost(job.loss().unwrap_or(LossReason::Removed)),
         error => Settled::Error(error),
     });

@@ -78,7 +78,7 @@ impl Tasks {
                 Some(LossReason::Suspended) => continue,
                 Some(reason) => {
                     job.report_release().await?;
-                    return Err(Error::Lost(reason));
+                    return Err(Error::lost(reason));
                 }
             }
             if job.claim.is_isolated {
