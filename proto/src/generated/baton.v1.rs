@@ -1581,7 +1581,8 @@ pub struct Job {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
-    /// The job's own maximum number of attempts, or 0 for none.
+    /// For a claimed job, the maximum number of attempts that applies to it, or 0 for unlimited.
+    /// Otherwise the job's own maximum, or 0 for none.
     #[prost(uint32, tag = "11")]
     pub max_attempts: u32,
     /// Time limit in milliseconds, or 0 for none. For a claimed job, the limit that the server enforces on this attempt. Otherwise the
@@ -1610,6 +1611,10 @@ pub struct Job {
     /// Whether the job is dead, and a newer job with its `key` has been pushed. See `ReviveJobs`.
     #[prost(bool, tag = "19")]
     pub superseded: bool,
+    /// The parts of the set in `after`: their current state while the job waits, and afterwards their
+    /// state at its release. Absent for any other job.
+    #[prost(message, optional, tag = "20")]
+    pub batch: ::core::option::Option<BatchOutcome>,
     /// Payload. The variant depends on the bytes, not on how the job was pushed.
     #[prost(oneof = "job::Content", tags = "2, 3")]
     pub content: ::core::option::Option<job::Content>,
@@ -1626,6 +1631,19 @@ pub mod job {
         #[prost(bytes, tag = "3")]
         Data(::prost::bytes::Bytes),
     }
+}
+/// The state of a set's parts.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BatchOutcome {
+    /// Number of parts that were pushed.
+    #[prost(uint64, tag = "1")]
+    pub total: u64,
+    /// Number of parts that were acknowledged, or cancelled or discarded by ID.
+    #[prost(uint64, tag = "2")]
+    pub finished: u64,
+    /// Number of parts in the dead-letter queue.
+    #[prost(uint64, tag = "3")]
+    pub dead: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PushJobRequest {
@@ -1644,11 +1662,11 @@ pub struct PushJobRequest {
     #[prost(string, tag = "6")]
     pub group: ::prost::alloc::string::String,
     /// Deduplication key. If the queue already has a job with this key, nothing is pushed and the response has `existed` set. The
-    /// key becomes reusable when that job is acknowledged or dead-lettered. Default: none.
+    /// key becomes reusable when that job is acknowledged or dead-lettered, unless the policy has `unique_for_ms`. Default: none.
     #[prost(string, tag = "7")]
     pub key: ::prost::alloc::string::String,
-    /// Rejects the push if the queue would then have more than this many jobs, not counting dead-lettered ones. The capacity of
-    /// the queue's policy applies as well. Default: unlimited.
+    /// Rejects the push if the queue would then have more than this many jobs, not counting follow-ups
+    /// and dead-lettered jobs. The capacity of the queue's policy applies as well. Default: unlimited.
     #[prost(uint64, tag = "8")]
     pub capacity: u64,
     /// Metadata for middleware, such as a W3C `traceparent`. At most 64 headers and 8 KiB in total.
@@ -1676,7 +1694,8 @@ pub struct PushJobRequest {
     #[prost(string, tag = "14")]
     pub tenant: ::prost::alloc::string::String,
     /// Adds the job to the set with this name, in this queue. The job is an unfinished part of the set
-    /// until it is acknowledged, cancelled or discarded.
+    /// until it is acknowledged, or cancelled or discarded by ID. Any other deletion of a part
+    /// dead-letters the jobs that wait for the set.
     #[prost(string, tag = "15")]
     pub part_of: ::prost::alloc::string::String,
     /// Blocks the job until the set with this name has no unfinished part. Push the parts first: the
@@ -1688,6 +1707,9 @@ pub struct PushJobRequest {
     /// With `after`, accepts a set that has no parts, as for the last jobs of a batch.
     #[prost(bool, tag = "17")]
     pub allow_empty_set: bool,
+    /// With `after`, releases the job once every part has finished or is dead. See `Job.batch`.
+    #[prost(bool, tag = "18")]
+    pub allow_dead_parts: bool,
     /// Payload. Default: empty.
     #[prost(oneof = "push_job_request::Content", tags = "2, 4")]
     pub content: ::core::option::Option<push_job_request::Content>,
@@ -1744,6 +1766,8 @@ pub struct NewJob {
     pub after: ::prost::alloc::string::String,
     #[prost(bool, tag = "15")]
     pub allow_empty_set: bool,
+    #[prost(bool, tag = "16")]
+    pub allow_dead_parts: bool,
     #[prost(oneof = "new_job::Content", tags = "1, 2")]
     pub content: ::core::option::Option<new_job::Content>,
 }
@@ -1768,6 +1792,13 @@ pub struct PushJobsRequest {
     /// As in `PushJobRequest`. Checked once, for all jobs together.
     #[prost(uint64, tag = "3")]
     pub capacity: u64,
+    /// For a list that takes several requests, the number of its jobs in later requests. The capacity
+    /// and the job quota must have room for them too, so that the list is admitted or refused as a whole.
+    #[prost(uint64, tag = "4")]
+    pub remaining: u64,
+    /// Marks a later request of a list whose first request succeeded. The capacity does not apply.
+    #[prost(bool, tag = "5")]
+    pub admitted: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PushJobsResponse {
@@ -1799,7 +1830,7 @@ pub struct TakeJobsRequest {
     #[prost(int64, tag = "5")]
     pub session: i64,
     /// Maximum number of attempts per job. A job that has already had this many is dead-lettered instead of delivered. An expired
-    /// claim counts as an attempt. Default: the queue's policy, or unlimited.
+    /// claim counts as an attempt. Default: the queue's policy, or 25.
     #[prost(uint32, tag = "6")]
     pub attempts: u32,
     /// Value that other clients see for this worker, such as a host name.
@@ -2009,26 +2040,27 @@ pub struct AcknowledgeJobRequest {
     /// Keys to write atomically with the acknowledgement. Nothing is written if the claim has been lost.
     #[prost(message, repeated, tag = "4")]
     pub results: ::prost::alloc::vec::Vec<JobResult>,
-    /// The job's result, at most 64 KiB. Dropped unless the policy has `completed_retention_ms`.
+    /// The job's result, at most 64 KiB. Dropped unless the policy retains the job.
     #[prost(message, optional, tag = "5")]
     pub output: ::core::option::Option<JobOutput>,
-    /// Jobs to push atomically with the acknowledgement, at most 1000. Nothing is pushed if the claim has been lost. If one is refused,
-    /// for example because its queue is full, the job stays claimed.
-    /// After `QUEUE_FULL`, retry at least once a second: the server then extends an enforced time limit.
+    /// Jobs to push atomically with the acknowledgement, at most 1000. Nothing is pushed if the claim
+    /// has been lost. No capacity or quota refuses them: see `QueueInfo.held_back_by`.
     #[prost(message, repeated, tag = "6")]
     pub follow_ups: ::prost::alloc::vec::Vec<FollowUp>,
-    /// Pushes the follow-ups even if their queue is full. While that queue is over its capacity, this
-    /// queue delivers no jobs, unless the two are in a cycle. Quotas still apply.
+    /// Has no effect once all members run a release after 0.1.5. Clients of 0.1.5 send it.
     #[prost(bool, tag = "7")]
     pub exceed_capacity: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AcknowledgeJobResponse {}
-/// A key to put when a job is acknowledged. The key is not attached to a lease.
+/// A key to put or delete when a job is acknowledged. The key is not attached to a lease.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JobResult {
     #[prost(string, tag = "1")]
     pub key: ::prost::alloc::string::String,
+    /// Deletes the key. Cannot be combined with a value.
+    #[prost(bool, tag = "4")]
+    pub delete: bool,
     /// Value to store. Default: empty.
     #[prost(oneof = "job_result::Content", tags = "2, 3")]
     pub content: ::core::option::Option<job_result::Content>,
@@ -2118,7 +2150,7 @@ pub struct FailJobRequest {
     #[prost(string, tag = "4")]
     pub reason: ::prost::alloc::string::String,
     /// Maximum number of attempts, including this one, after which the job is dead-lettered. 1 dead-letters it immediately. Any other
-    /// value yields to the job's own `max_attempts`. Default: the queue's policy, or unlimited.
+    /// value yields to the job's own `max_attempts`. Default: the queue's policy, or 25.
     #[prost(uint32, tag = "5")]
     pub attempts: u32,
     /// Delay before the retry, in milliseconds. Default: the backoff of the queue's policy; see `QueuePolicy`.
@@ -2260,13 +2292,13 @@ pub struct QueueStatsResponse {
 /// capacities applies.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct QueuePolicy {
-    /// Maximum number of attempts per job, after which the job is dead-lettered. Default: unlimited.
+    /// Maximum number of attempts per job, after which the job is dead-lettered. 0 means unlimited. Default: 25.
     #[prost(uint32, optional, tag = "1")]
     pub attempts: ::core::option::Option<u32>,
     /// Retry backoff after the first attempt, in milliseconds. It doubles with each further attempt. Default: 1 s.
     #[prost(uint64, optional, tag = "2")]
     pub backoff_ms: ::core::option::Option<u64>,
-    /// Maximum retry backoff before jitter, in milliseconds. Default: 10 minutes.
+    /// Maximum retry backoff before jitter, in milliseconds. Default: 24 hours.
     #[prost(uint64, optional, tag = "3")]
     pub backoff_max_ms: ::core::option::Option<u64>,
     /// Random variation of the backoff in either direction, from 0 to 100 percent. Default: 25.
@@ -2275,7 +2307,8 @@ pub struct QueuePolicy {
     /// Visibility timeout, in milliseconds. Default: 30 s for `TakeJobs` and `NextJobs`, and none for `Hold`.
     #[prost(uint32, optional, tag = "5")]
     pub time_limit_ms: ::core::option::Option<u32>,
-    /// Maximum number of jobs, not counting dead-lettered ones. Default: unlimited.
+    /// Maximum number of directly pushed jobs that are not dead-lettered. Follow-ups are counted apart:
+    /// more than this many hold back their source. Default: unlimited.
     #[prost(uint64, optional, tag = "6")]
     pub capacity: ::core::option::Option<u64>,
     /// How long a dead-lettered job is kept, in milliseconds. Default: until it is revived or discarded.
@@ -2298,6 +2331,10 @@ pub struct QueuePolicy {
     /// without a tenant. Default: unlimited.
     #[prost(uint32, optional, tag = "12")]
     pub tenant_concurrency: ::core::option::Option<u32>,
+    /// How long the `key` of an acknowledged job stays in use, in milliseconds. Meanwhile a push with
+    /// that key and `SKIP` returns the job, which is retained for at least as long. Default: not at all.
+    #[prost(uint64, optional, tag = "13")]
+    pub unique_for_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetQueuePolicyRequest {
@@ -2377,8 +2414,8 @@ pub struct QueueInfo {
     /// Up to ten sets that a job waits for: first those with the most dead parts, then the largest.
     #[prost(message, repeated, tag = "9")]
     pub sets: ::prost::alloc::vec::Vec<JobSetInfo>,
-    /// A queue that this queue's follow-ups have overfilled. No job is delivered until that queue is
-    /// within its capacity again. Empty if there is none.
+    /// A queue that this queue's follow-ups have filled beyond its capacity or quota, or empty for none.
+    /// The tenants whose follow-ups wait there get only a trickle of claims from this queue.
     #[prost(string, tag = "10")]
     pub held_back_by: ::prost::alloc::string::String,
 }
@@ -2404,12 +2441,19 @@ pub struct JobSetInfo {
     /// Number of unfinished parts, including dead ones.
     #[prost(uint64, tag = "2")]
     pub parts: u64,
-    /// Number of dead parts. They block the set until they are revived or discarded.
+    /// Number of dead parts. They block a job without `allow_dead_parts` until they are revived, or
+    /// discarded by ID.
     #[prost(uint64, tag = "3")]
     pub dead: u64,
     /// ID of a job that waits for the set.
     #[prost(string, tag = "4")]
     pub waiting_job: ::prost::alloc::string::String,
+    /// As in `BatchOutcome`.
+    #[prost(uint64, tag = "5")]
+    pub total: u64,
+    /// As in `BatchOutcome`.
+    #[prost(uint64, tag = "6")]
+    pub finished: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PauseQueueRequest {
@@ -2435,12 +2479,12 @@ pub struct PurgeQueueRequest {
     /// States whose jobs to delete. Default: all states except `CLAIMED`.
     #[prost(enumeration = "JobState", repeated, tag = "2")]
     pub states: ::prost::alloc::vec::Vec<i32>,
-    /// Selects only the jobs of this tenant.
-    #[prost(string, tag = "3")]
-    pub tenant: ::prost::alloc::string::String,
-    /// Selects only the parts of this set, and the jobs that wait or have waited for it.
-    #[prost(string, tag = "4")]
-    pub set: ::prost::alloc::string::String,
+    /// Selects only the jobs of this tenant. Must not be empty.
+    #[prost(string, optional, tag = "3")]
+    pub tenant: ::core::option::Option<::prost::alloc::string::String>,
+    /// Selects only the parts of this set, and the jobs that wait or have waited for it. Must not be empty.
+    #[prost(string, optional, tag = "4")]
+    pub set: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PurgeQueueResponse {
@@ -2469,12 +2513,12 @@ pub struct ListJobsRequest {
     /// empty and still have a cursor.
     #[prost(string, tag = "6")]
     pub error: ::prost::alloc::string::String,
-    /// Selects only the jobs of this tenant.
-    #[prost(string, tag = "7")]
-    pub tenant: ::prost::alloc::string::String,
-    /// Selects only the parts of this set, and the jobs that wait or have waited for it.
-    #[prost(string, tag = "8")]
-    pub set: ::prost::alloc::string::String,
+    /// Selects only the jobs of this tenant. Must not be empty.
+    #[prost(string, optional, tag = "7")]
+    pub tenant: ::core::option::Option<::prost::alloc::string::String>,
+    /// Selects only the parts of this set, and the jobs that wait or have waited for it. Must not be empty.
+    #[prost(string, optional, tag = "8")]
+    pub set: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListJobsResponse {
@@ -3166,9 +3210,10 @@ pub struct Schedule {
     /// Priority of each job, as in `PushJobRequest`.
     #[prost(uint32, optional, tag = "7")]
     pub priority: ::core::option::Option<u32>,
-    /// Policy for ticks that pass while the cluster is unavailable. Default: `SKIP`.
-    #[prost(enumeration = "schedule::Missed", tag = "8")]
-    pub missed: i32,
+    /// Policy for ticks that pass while the cluster is unavailable. Default: `LAST`, except that a
+    /// schedule that 0.1.5 or earlier stored with `SKIP` keeps it.
+    #[prost(enumeration = "schedule::Missed", optional, tag = "8")]
+    pub missed: ::core::option::Option<i32>,
     /// Policy for a tick whose previous job is still in the queue. Default: `ALLOW`.
     #[prost(enumeration = "schedule::Overlap", tag = "9")]
     pub overlap: i32,
@@ -3176,6 +3221,16 @@ pub struct Schedule {
     /// paused or active. With only `queue`, `name` and `paused`, SetSchedule pauses or resumes an existing schedule.
     #[prost(bool, optional, tag = "10")]
     pub paused: ::core::option::Option<bool>,
+    /// Tenant of each job. Default: none.
+    #[prost(string, tag = "11")]
+    pub tenant: ::prost::alloc::string::String,
+    /// Deduplication key of each job. A tick is skipped while the queue has a job with this key that is
+    /// neither acknowledged nor dead-lettered, whoever pushed it. Default: none.
+    #[prost(string, tag = "12")]
+    pub key: ::prost::alloc::string::String,
+    /// Maximum number of attempts of each job, as in `PushJobRequest`.
+    #[prost(uint32, tag = "13")]
+    pub attempts: u32,
     /// Payload of each job. Default: empty. Maximum: 64 KiB. A job's `enqueued_ms` is the time of its tick.
     #[prost(oneof = "schedule::Content", tags = "5, 6")]
     pub content: ::core::option::Option<schedule::Content>,
@@ -3775,8 +3830,7 @@ pub struct HoldRequest {
     #[prost(int64, tag = "14")]
     pub fencing_token: i64,
     /// Maximum number of attempts per job of a `queue`. A job that has already had this many is dead-lettered instead of delivered.
-    /// A claim that ends without an acknowledgement, failure or return counts as an attempt. Default: the queue's policy, or
-    /// unlimited.
+    /// A claim that ends without an acknowledgement, failure or return counts as an attempt. Default: the queue's policy, or 25.
     #[prost(uint32, tag = "19")]
     pub attempts: u32,
     /// Maximum duration of the hold, in milliseconds from acquisition. Protects against a hung or suspended holder, whose connection
@@ -4413,7 +4467,7 @@ pub enum JobState {
     Blocked = 4,
     /// In the dead-letter queue.
     Dead = 5,
-    /// Acknowledged, and retained by `completed_retention_ms`.
+    /// Acknowledged, and retained by `completed_retention_ms` or `unique_for_ms`.
     Completed = 6,
 }
 impl JobState {

@@ -33,7 +33,8 @@ pub async fn follow(
         ChangeListener::of_range(core, &KeyRange::new(all.key.clone(), all.range_end.clone()));
     core.read_barrier().await?;
     let caller = &coordinator.established(caller)?;
-    loop {
+    // Reserved first, so that no snapshot waits in memory for a slow client.
+    while let Ok(permit) = responses.reserve().await {
         let (found, revision) = scan::range(core, caller, &all).await?;
         let bytes: usize = found
             .kvs
@@ -47,11 +48,10 @@ pub async fn follow(
         let values = settings
             .map(|(name, value)| (name.to_owned(), value.to_owned()))
             .collect();
-        let response = pb::FollowResponse { values, revision };
-        if responses.send(Ok(response)).await.is_err() {
-            return Ok(());
-        }
+        drop(found);
+        permit.send(Ok(pb::FollowResponse { values, revision }));
         // On a timeout, the same snapshot serves as a keepalive.
         let _ = timeout(KEEPALIVE_INTERVAL, changes.next()).await;
     }
+    Ok(())
 }

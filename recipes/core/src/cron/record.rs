@@ -107,7 +107,7 @@ pub fn describe(
             name: name.to_owned(),
             cron: record.cron.clone(),
             time_zone: record.time_zone.clone(),
-            missed: missed.into(),
+            missed: Some(missed.into()),
             overlap: pb::schedule::Overlap::Serialize.into(),
             ..pb::Schedule::default()
         }),

@@ -309,8 +309,8 @@ fn validate(schedule: &pb::Schedule, zones: &TimeZoneDatabase) -> Result<Timetab
     }
     u16::try_from(priority)
         .map_err(|_| format!("priority {priority} must be at most {}", u16::MAX))?;
-    Missed::try_from(schedule.missed)
-        .map_err(|_| format!("missed {} must be SKIP, LAST or ALL", schedule.missed))?;
+    let missed = schedule.missed.unwrap_or_default();
+    Missed::try_from(missed).map_err(|_| format!("missed {missed} must be SKIP, LAST or ALL"))?;
     Overlap::try_from(schedule.overlap).map_err(|_| {
         format!(
             "overlap {} must be ALLOW, FORBID or SERIALIZE",

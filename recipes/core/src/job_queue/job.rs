@@ -56,7 +56,7 @@ macro_rules! from_message {
             // No `..`, so that a field added to the message must be handled here.
             let pb::$message {
                 content, priority, delay_ms, group, key, headers, attempts, time_limit_ms, start_ms, on_duplicate,
-                tenant, part_of, after, allow_empty_set, $($other: _,)*
+                tenant, part_of, after, allow_empty_set, allow_dead_parts: _, $($other: _,)*
             } = message;
             let priority = priority.unwrap_or(DEFAULT_PRIORITY.into());
             let job = Self {
@@ -292,6 +292,7 @@ impl JobMetadata {
             part_of: self.relations.part_of.unwrap_or_default(),
             after: self.relations.after.unwrap_or_default(),
             superseded: false,
+            batch: None,
         }
     }
 }

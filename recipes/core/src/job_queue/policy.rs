@@ -1,4 +1,4 @@
-//! Limits and timing of the job queue: batch size, standby polling and contention avoidance.
+//! Defaults, limits and timing of the job queue: batch size, standby polling and contention avoidance.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -8,6 +8,24 @@ pub const BATCH_MAX: usize = 60;
 
 /// Priority of a job that specifies none. It leaves room in both directions.
 pub const DEFAULT_PRIORITY: u16 = 1000;
+
+/// Maximum attempts of a job, unless the job, its worker or the policy sets another.
+pub const DEFAULT_ATTEMPTS: u32 = 25;
+
+/// The limit on attempts that stands for none. The API writes it as 0.
+pub const UNLIMITED_ATTEMPTS: u32 = u32::MAX;
+
+/// Retry backoff after the first attempt, unless the policy sets one.
+pub const DEFAULT_BACKOFF_MS: u64 = 1000;
+
+/// Random variation of the backoff, unless the policy sets one.
+pub const DEFAULT_JITTER_PERCENT: u32 = 25;
+
+/// Period of a rate limit, unless the policy sets one.
+pub const DEFAULT_RATE_PERIOD_MS: u64 = 1000;
+
+/// Maximum retry backoff, unless the policy sets one. The default attempts then span about 8 days.
+pub const DEFAULT_BACKOFF_MAX_MS: u64 = 86_400_000;
 
 /// Maximum characters of a stored failure reason, so that an entry always fits into the request that moves it.
 pub const ERROR_MAX: usize = 1000;

@@ -7,6 +7,10 @@ use baton_proto::v1 as pb;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::policy::{
+    DEFAULT_ATTEMPTS, DEFAULT_BACKOFF_MAX_MS, DEFAULT_BACKOFF_MS, DEFAULT_JITTER_PERCENT,
+    DEFAULT_RATE_PERIOD_MS, UNLIMITED_ATTEMPTS,
+};
 use crate::rate_limiter::{self, Rate, RateError};
 
 /// Defines [`Policy`] and everything that treats all of its fields alike.
@@ -45,20 +49,27 @@ macro_rules! policy {
 
         impl From<pb::QueuePolicy> for Policy {
             fn from(pb::QueuePolicy { $($field),+ }: pb::QueuePolicy) -> Self {
-                Self { $($field),+ }
+                let policy = Self { $($field),+ };
+                Self { attempts: replace(policy.attempts, 0, UNLIMITED_ATTEMPTS), ..policy }
             }
         }
 
         impl From<Policy> for pb::QueuePolicy {
             fn from(Policy { $($field),+ }: Policy) -> Self {
-                Self { $($field),+ }
+                let policy = Self { $($field),+ };
+                Self { attempts: replace(policy.attempts, UNLIMITED_ATTEMPTS, 0), ..policy }
             }
         }
     };
 }
 
+fn replace(attempts: Option<u32>, from: u32, to: u32) -> Option<u32> {
+    attempts.map(|it| if it == from { to } else { it })
+}
+
 policy! {
-    /// Maximum attempts per job, after which the job is dead-lettered.
+    /// Maximum attempts per job, after which the job is dead-lettered. No limit is stored as
+    /// [`UNLIMITED_ATTEMPTS`], because a 0 invalidates the policy for 0.1.5.
     attempts: u32,
     /// Retry backoff after the first attempt, in milliseconds.
     backoff_ms: u64,
@@ -68,7 +79,7 @@ policy! {
     jitter_percent: u32,
     /// Visibility timeout, in milliseconds.
     time_limit_ms: u32,
-    /// Maximum number of jobs that are not dead.
+    /// Maximum number of directly pushed jobs that are not dead.
     capacity: u64,
     /// How long a dead job is kept, in milliseconds.
     dead_retention_ms: u64,
@@ -86,6 +97,9 @@ policy! {
     /// Maximum number of claimed jobs of one tenant.
     #[serde(skip_deserializing)]
     tenant_concurrency: u32,
+    /// How long the key of an acknowledged job stays in use, in milliseconds.
+    #[serde(skip_deserializing)]
+    unique_for_ms: u64,
 }
 
 /// The fields that feature level 14 has added. They are parsed separately, so that they never invalidate the other fields.
@@ -103,10 +117,15 @@ struct Tenants {
     tenant_concurrency: Option<u32>,
 }
 
-const DEFAULT_BACKOFF_MS: u64 = 1000;
-const DEFAULT_BACKOFF_MAX_MS: u64 = 600_000;
-const DEFAULT_JITTER_PERCENT: u32 = 25;
-const DEFAULT_RATE_PERIOD_MS: u64 = 1000;
+/// The field that feature level 22 has added, likewise.
+#[derive(Deserialize)]
+struct Uniqueness {
+    unique_for_ms: Option<u64>,
+}
+
+/// The default of the rules before feature level 22, which do not call [`Policy::with_defaults`].
+const EARLIER_BACKOFF_MAX_MS: u64 = 600_000;
+
 const RATE_PERIOD_MS_MAX: u64 = 365 * 86_400_000;
 
 /// The rule that a policy breaks.
@@ -150,6 +169,7 @@ impl Policy {
             ("rate_limit", self.rate_limit.map(u64::from)),
             ("rate_period_ms", self.rate_period_ms),
             ("tenant_concurrency", self.tenant_concurrency.map(u64::from)),
+            ("unique_for_ms", self.unique_for_ms),
         ];
         if let Some((field, _)) = limits.into_iter().find(|(_, limit)| *limit == Some(0)) {
             return Err(InvalidPolicy::Zero(field));
@@ -179,7 +199,11 @@ impl Policy {
         let policy = policy.filter(is_valid).unwrap_or_default();
         let whole = policy.with(serde_json::from_slice(value).unwrap_or_default());
         let tenants = serde_json::from_slice::<Tenants>(value).ok();
+        let uniqueness = serde_json::from_slice::<Uniqueness>(value).ok();
         Self {
+            unique_for_ms: uniqueness
+                .and_then(|it| it.unique_for_ms)
+                .filter(|it| *it > 0),
             tenant_concurrency: tenants
                 .and_then(|it| it.tenant_concurrency)
                 .filter(|it| *it > 0),
@@ -191,6 +215,23 @@ impl Policy {
     pub fn from_range(found: &[KeyValue]) -> (Self, i64) {
         let parse = |pair: &KeyValue| (Self::decode(&pair.value), pair.mod_revision);
         found.first().map(parse).unwrap_or_default()
+    }
+
+    /// Fills in the default attempts and maximum backoff.
+    #[must_use]
+    pub fn with_defaults(self) -> Self {
+        let backoff_max_ms = DEFAULT_BACKOFF_MAX_MS.max(self.backoff_ms.unwrap_or_default());
+        Self {
+            attempts: self.attempts.or(Some(DEFAULT_ATTEMPTS)),
+            backoff_max_ms: self.backoff_max_ms.or(Some(backoff_max_ms)),
+            ..self
+        }
+    }
+
+    /// Returns how long an acknowledged job is retained, in milliseconds, if at all.
+    pub fn retention_ms(&self, has_key: bool) -> Option<u64> {
+        self.completed_retention_ms
+            .max(self.unique_for_ms.filter(|_| has_key))
     }
 
     /// Returns the policy as releases before feature level 14 see it.
@@ -246,7 +287,7 @@ impl Policy {
     pub fn retry_delay(&self, attempt: u32, random: u64) -> Duration {
         assert!(attempt > 0, "attempts are numbered from 1");
         let first = self.backoff_ms.unwrap_or(DEFAULT_BACKOFF_MS);
-        let default_max = DEFAULT_BACKOFF_MAX_MS.max(first);
+        let default_max = EARLIER_BACKOFF_MAX_MS.max(first);
         let max = Duration::from_millis(self.backoff_max_ms.unwrap_or(default_max));
         let doubled = Duration::from_millis(first).saturating_mul(1 << (attempt - 1).min(30));
         let percent = self.jitter_percent.unwrap_or(DEFAULT_JITTER_PERCENT);

@@ -178,7 +178,8 @@ impl<E: Entry> Directory<E> {
         let caller = &coordinator.established(caller)?;
         let mut replica = Replica::load(core, caller, &self.keys).await?;
         let mut delta = None;
-        while responses.send(Ok(response(&replica, delta))).await.is_ok() {
+        while let Ok(permit) = responses.reserve().await {
+            permit.send(Ok(response(&replica, delta)));
             let keepalive = Instant::now() + KEEPALIVE_INTERVAL;
             delta = loop {
                 sleep(UPDATE_INTERVAL).await;

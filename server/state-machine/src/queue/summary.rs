@@ -46,6 +46,7 @@ impl State {
                 parts: set.parts,
                 dead: set.dead,
                 waiting_job: id.clone(),
+                ..pb::JobSetInfo::default()
             });
         infos.collect()
     }

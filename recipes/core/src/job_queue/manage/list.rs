@@ -70,7 +70,7 @@ pub async fn jobs<R: Reader>(
     let limit = page_size(request.most);
     let mut page = pb::ListJobsResponse::default();
     let (mut bytes, mut largest, mut examined) = (0, 0, 0);
-    let filter = Filter::new(&request.tenant, &request.set);
+    let filter = Filter::new(request.tenant(), request.set());
     let wanted = request.error.to_lowercase();
     let matches = |error: &str| wanted.is_empty() || error.to_lowercase().contains(&wanted);
     let mut read_len = limit.max(READ_JOBS) + 1;

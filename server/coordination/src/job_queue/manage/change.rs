@@ -93,7 +93,7 @@ pub async fn purge(
     caller: &Caller,
     request: pb::PurgeQueueRequest,
 ) -> Result<pb::PurgeQueueResponse, RpcError> {
-    let queue = Queue::new(request.queue)?;
+    let queue = Queue::new(request.queue.clone())?;
     let parse = |number: &i32| match JobState::try_from(*number) {
         Ok(JobState::Unspecified) | Err(_) => Err(Local::error(ManageError::InvalidState(*number))),
         Ok(state) => Ok(state),
@@ -103,7 +103,7 @@ pub async fn purge(
         .iter()
         .map(parse)
         .collect::<Result<Vec<_>, _>>()?;
-    let filter = Filter::new(&request.tenant, &request.set);
+    let filter = Filter::new(request.tenant(), request.set());
     let start = |keys, until| Bulk::purge_matching(keys, &states, filter, until);
     let purged = bulk(coordinator, caller, &queue, start).await?;
     Ok(pb::PurgeQueueResponse { purged })
