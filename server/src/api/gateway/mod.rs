@@ -12,6 +12,7 @@ pub mod fuzz;
 mod json;
 mod metered_socket;
 mod requests;
+mod responses;
 mod rpc;
 mod socket;
 mod suggestion;
@@ -42,7 +43,7 @@ use prost_reflect::MethodDescriptor;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::Status;
 use tonic::body::Body;
-use tonic::codec::{EncodeBody, Streaming};
+use tonic::codec::EncodeBody;
 use tower::ServiceExt;
 use tower::util::BoxCloneSyncService;
 
@@ -50,6 +51,7 @@ use super::grpc::{Direct, DirectRpc, descriptor_at};
 use super::http::{
     CallError, HttpResponse, MountedHandler, RequestBody, build_response, disable_proxy_buffering,
 };
+use responses::JsonResponses;
 use rpc::Rpc;
 use validation::{Validation, Warnings};
 
@@ -85,7 +87,7 @@ struct Responses {
     reservation: Option<Reservation>,
     memory: Option<StreamMemory>,
     first: Option<Bytes>,
-    rest: Streaming<Bytes>,
+    rest: JsonResponses,
     permit: Option<OwnedSemaphorePermit>,
 }
 
@@ -240,15 +242,13 @@ impl Gateway {
             return Err(status);
         }
         let (mut head, body) = response.into_parts();
-        let decoder = rpc::Decoder(Arc::clone(method));
-        let mut rest =
-            Streaming::new_response(decoder, body, StatusCode::OK, None, Some(usize::MAX));
+        let mut rest = JsonResponses::new(Arc::clone(method), body);
         Ok(Responses {
             metadata: head.headers,
             ack_timeout: head.extensions.remove(),
             reservation: head.extensions.remove(),
             memory: head.extensions.remove(),
-            first: rest.message().await?,
+            first: rest.try_next().await?,
             rest,
             permit,
         })
@@ -277,7 +277,7 @@ impl Responses {
         let length = text.len();
         let body = stream::once(async move {
             // Finish the call only once the connection polls the body, because the service may be waiting for a delivery receipt.
-            let _ = rest.message().await;
+            let _ = rest.next().await;
             drop(permit);
             text
         });

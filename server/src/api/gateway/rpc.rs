@@ -1,13 +1,13 @@
 //! An RPC as the gateway sees it: its gRPC path, and the conversion of its messages.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 
-use bytes::{Buf, BufMut, Bytes};
+use bytes::{BufMut, Bytes};
 use http::Uri;
 use prost::Message;
 use prost_reflect::{DynamicMessage, MethodDescriptor};
 use tonic::Status;
-use tonic::codec::{self, BufferSettings, DecodeBuf, EncodeBuf};
+use tonic::codec::{self, BufferSettings, EncodeBuf};
 
 use super::json;
 use super::transcode::Schema;
@@ -67,11 +67,6 @@ impl Rpc {
     }
 }
 
-/// By default, tonic allocates 8 KiB for each direction of a call, which a stream keeps for as long as it is open.
-fn buffers() -> BufferSettings {
-    BufferSettings::new(256, 32 << 10)
-}
-
 /// Passes on requests that are already encoded.
 pub(super) struct Encoder;
 
@@ -85,23 +80,7 @@ impl codec::Encoder for Encoder {
     }
 
     fn buffer_settings(&self) -> BufferSettings {
-        buffers()
-    }
-}
-
-/// Converts the responses of an RPC to JSON.
-pub(super) struct Decoder(pub(super) Arc<Rpc>);
-
-impl codec::Decoder for Decoder {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
-        let message = buffer.copy_to_bytes(buffer.remaining());
-        self.0.format(&message).map(Some)
-    }
-
-    fn buffer_settings(&self) -> BufferSettings {
-        buffers()
+        // The default is 8 KiB, which a stream would keep for as long as it is open.
+        BufferSettings::new(256, 32 << 10)
     }
 }

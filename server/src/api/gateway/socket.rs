@@ -5,8 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use batond_base::ack_timeout::AckTimeout;
+use batond_base::payload::StreamMemory;
 use batond_base::telemetry::audit::Origin;
-use futures_util::{SinkExt, StreamExt, stream};
+use batond_replication::core::overload::Reservation;
+use bytes::Bytes;
+use futures_util::{Sink, SinkExt, StreamExt, stream};
 use http::header::{
     AUTHORIZATION, CONNECTION, HeaderValue, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY,
     SEC_WEBSOCKET_PROTOCOL, SEC_WEBSOCKET_VERSION, UPGRADE,
@@ -14,13 +17,16 @@ use http::header::{
 use http::{HeaderMap, Request, StatusCode};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
+use metrics::counter;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::Error;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
+use tokio_tungstenite::tungstenite::protocol::frame::Frame;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::{Data, OpCode};
 use tokio_tungstenite::tungstenite::protocol::{Message, Role, WebSocketConfig};
-use tokio_tungstenite::tungstenite::{Error, Utf8Bytes};
 use tonic::Status;
 
 use super::metered_socket::MeteredSocket;
@@ -31,6 +37,10 @@ use crate::api::http::{HttpResponse, RequestBody, UpgradeGuard};
 
 /// Size of the read and write buffers, which an idle connection also holds.
 const BUFFER_BYTES: usize = 4 << 10;
+/// Maximum size of a frame. The write buffer keeps the size of the largest frame.
+const FRAME_BYTES: usize = 16 << 10;
+/// Time without progress after which a response loses memory that others need.
+const STALL: Duration = Duration::from_secs(5);
 /// Time that the client has to close its side after the last response.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// A client whose host acknowledges no data for this long is considered dead.
@@ -147,17 +157,22 @@ async fn relay(
     });
     let responding = async {
         let is_stream = method.descriptor.is_server_streaming();
+        let (mut reservation, mut memory) = (None, None);
         let mut responses = match gateway.call(method, origin, metadata, messages).await {
-            Ok(responses) => responses.into_results().boxed(),
+            Ok(mut responses) => {
+                (reservation, memory) = (responses.reservation.take(), responses.memory.take());
+                responses.into_results().boxed()
+            }
             Err(status) => stream::iter([Err(status)]).boxed(),
+        };
+        let is_contended = || {
+            reservation.as_ref().is_some_and(Reservation::is_contended)
+                || memory.as_ref().is_some_and(StreamMemory::is_contended)
         };
         while let Some(response) = responses.next().await {
             let warnings = std::mem::take(&mut *warnings.lock());
             let text = warnings.add_to_object(super::text(response, is_stream));
-            let Ok(text) = Utf8Bytes::try_from(text) else {
-                return;
-            };
-            if sink.send(Message::Text(text)).await.is_err() {
+            if send(&mut sink, text, is_contended).await.is_none() {
                 return;
             }
         }
@@ -169,4 +184,31 @@ async fn relay(
         () = responding => {}
     }
     let _ = tokio::time::timeout(CLOSE_TIMEOUT, listening).await;
+}
+
+/// Sends a text message in fragments. Returns `None` if the connection has failed, or the client
+/// has stopped reading while `is_contended`.
+async fn send(
+    sink: &mut (impl Sink<Message> + Unpin),
+    mut text: Bytes,
+    is_contended: impl Fn() -> bool,
+) -> Option<()> {
+    let mut kind = Data::Text;
+    while !text.is_empty() {
+        let fragment = text.split_to(text.len().min(FRAME_BYTES));
+        let frame = Frame::message(fragment, OpCode::Data(kind), text.is_empty());
+        kind = Data::Continue;
+        let mut sending = sink.send(Message::Frame(frame));
+        loop {
+            match tokio::time::timeout(STALL, &mut sending).await {
+                Ok(sent) => break sent.ok()?,
+                Err(_) if is_contended() => {
+                    counter!("baton_responses_aborted_total").increment(1);
+                    return None;
+                }
+                Err(_) => {}
+            }
+        }
+    }
+    Some(())
 }

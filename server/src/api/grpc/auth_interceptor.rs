@@ -23,7 +23,7 @@ use tonic::body::Body;
 use tower::Service;
 
 use super::routes::{ResponseFuture, Routes};
-use super::{audit, gzip};
+use super::{audit, gzip, message_body};
 use crate::api::gate::Gate;
 use crate::api::upload::Sender;
 
@@ -409,7 +409,8 @@ impl Service<Request<Body>> for AuthInterceptor {
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        self.dispatch(self.route(request.uri().path()), request)
+        let response = self.dispatch(self.route(request.uri().path()), request);
+        Box::pin(async { response.await.map(message_body::install) })
     }
 }
 

@@ -9,7 +9,7 @@ use baton_recipes_core::name::{Interface, Recipe};
 use baton_recipes_core::wait_queue::txn;
 use baton_state_machine::KeyRange;
 use batond_coordination::Coordinator;
-use batond_coordination::elections::etcd_observe::{self, Leaders};
+use batond_coordination::elections::etcd_observe;
 use batond_coordination::locks::metrics::Kind;
 use batond_coordination::locks::wait_queue;
 use batond_coordination::rpc::error::RpcError;
@@ -21,6 +21,7 @@ use batond_replication::core::scan;
 use tonic::{Request, Response, Status};
 
 use super::handlers::handlers;
+use super::message_body::{self, Placeholder};
 
 /// The `Election` service.
 pub(super) struct Election {
@@ -84,7 +85,7 @@ impl Election {
 
 handlers!({
     impl pb::election_server::Election for Election {
-        type ObserveStream = Leaders;
+        type ObserveStream = Placeholder<pb::LeaderResponse>;
 
         async fn campaign(
             &self,
@@ -147,14 +148,14 @@ handlers!({
         async fn observe(
             &self,
             request: Request<pb::LeaderRequest>,
-        ) -> Result<Response<Leaders>, Status> {
+        ) -> Result<Response<Placeholder<pb::LeaderResponse>>, Status> {
             let core = self.coordinator.core();
             let caller = self.coordinator.rpc.admit::<rpcs::Observe>(&request)?;
             let end =
                 metadata::stream_end(core.clone(), metadata::requires_leader(request.metadata()));
             let name = &request.get_ref().name;
             wait_queue_name(name, Recipe::Election, Interface::Etcd)?;
-            Ok(Response::new(etcd_observe::leaders(
+            Ok(message_body::respond(etcd_observe::leaders(
                 self.coordinator.clone(),
                 caller,
                 name,

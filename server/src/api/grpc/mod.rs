@@ -19,6 +19,7 @@ mod kv;
 mod lease;
 mod lock;
 mod maintenance;
+pub(super) mod message_body;
 mod routes;
 mod snapshot;
 mod watch;
@@ -55,7 +56,7 @@ pub use gzip::fuzz as fuzz_gzip;
 pub use routes::Routes;
 
 /// Length of the prefix of a gRPC message: a compression flag and the length.
-const PREFIX_BYTES: usize = 5;
+pub(super) const PREFIX_BYTES: usize = 5;
 
 /// Returns the descriptor of the RPC at a gRPC path.
 pub(super) fn descriptor_at(path: &str) -> Option<MethodDescriptor> {

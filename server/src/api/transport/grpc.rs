@@ -20,7 +20,7 @@ use tonic::{Code, Status};
 use tower::BoxError;
 
 use super::header;
-use crate::api::grpc::{AuthInterceptor, Route, call_limits};
+use crate::api::grpc::{AuthInterceptor, Route, call_limits, message_body};
 use crate::api::upload::Upload;
 
 const STATUS: &str = "grpc-status";
@@ -73,7 +73,7 @@ where
         }
     };
     response.map(move |Ok(response)| {
-        let (mut head, body) = response.into_parts();
+        let (mut head, body) = message_body::install(response).into_parts();
         if let Some(unknown) = unknown
             && header(&head.headers, STATUS) == Some(UNIMPLEMENTED)
         {

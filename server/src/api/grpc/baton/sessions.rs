@@ -10,12 +10,16 @@ use batond_coordination::rpc::metadata;
 use batond_coordination::rpc::subject::Subject;
 use batond_coordination::sessions::hold::Hold;
 use batond_coordination::sessions::{self, binding};
-use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
+use futures_util::TryStreamExt;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response};
 
-use super::stream::{Call, RESPONSE_BUFFER, Streamed, serve};
+use super::stream::{Call, Stream, serve};
+use crate::api::grpc::message_body;
+
+/// Number of responses of `Hold` that are buffered for a slow client.
+const RESPONSE_BUFFER: usize = 4;
 
 pub(super) async fn open(
     coordinator: &Coordinator,
@@ -39,20 +43,19 @@ pub(super) async fn renew(
     Ok(Response::new(response))
 }
 
-pub(super) type WatchStream = BoxStream<'static, Result<pb::WatchSessionResponse, Status>>;
+pub(super) type WatchStream = Stream<pb::WatchSessionResponse>;
 
 pub(super) fn watch(
     call: Call,
     request: pb::WatchSessionRequest,
 ) -> Result<Response<WatchStream>, RpcError> {
     // The responses are boxed, because a channel soon has space for 64 of them, whatever its capacity.
-    let boxed: Streamed<Box<_>> = serve!(call, |coordinator, caller, responses| {
+    serve!(call, |coordinator, caller, responses| {
         sessions::watch(coordinator, caller, request, responses)
-    });
-    Ok(boxed?.map(|responses| responses.map_ok(|it| *it).boxed()))
+    })
 }
 
-pub(super) type HoldStream = BoxStream<'static, Result<pb::HoldResponse, Status>>;
+pub(super) type HoldStream = Stream<pb::HoldResponse>;
 
 pub(super) async fn hold(
     coordinator: &Coordinator,
@@ -78,7 +81,7 @@ pub(super) async fn hold(
     tokio::spawn(hold.serve(responses, end));
     let explain = move |status| subject.explain(status, &user);
     let responses = ReceiverStream::new(receiver).map_err(explain);
-    let mut response = Response::new(responses.boxed());
+    let mut response = message_body::respond(responses);
     response.extensions_mut().insert(ack_timeout);
     Ok(response)
 }

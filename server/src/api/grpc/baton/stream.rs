@@ -15,29 +15,30 @@ use prost::Message;
 use tokio::sync::mpsc::Receiver;
 use tonic::{Request, Response, Status};
 
-/// Number of responses that a stream buffers for a slow client.
-pub(super) const RESPONSE_BUFFER: usize = 4;
+use crate::api::grpc::message_body::{self, Placeholder};
 
+pub(super) type Stream<T> = Placeholder<T>;
 pub(super) type Streamed<T> = Result<Response<Stream<T>>, RpcError>;
 
 /// The responses of a call. A large one is charged until the connection asks for the next, and ends
 /// the stream if there is no room: while it waited, it would use the memory anyway.
-pub struct Stream<T> {
+struct Charged<T> {
     responses: Receiver<Result<T, Status>>,
     charge: StreamCharge,
 }
 
-impl<T> Stream<T> {
-    pub(super) fn respond(responses: Receiver<Result<T, Status>>) -> Response<Self> {
-        let charge = StreamCharge::of_call();
-        let memory = charge.memory();
-        let mut response = Response::new(Self { responses, charge });
-        response.extensions_mut().insert(memory);
-        response
-    }
+/// `T` is `U`, or a box of it.
+pub(super) fn respond<T: Message + 'static, U>(
+    responses: Receiver<Result<T, Status>>,
+) -> Response<Stream<U>> {
+    let charge = StreamCharge::of_call();
+    let memory = charge.memory();
+    let mut response = message_body::respond(Charged { responses, charge });
+    response.extensions_mut().insert(memory);
+    response
 }
 
-impl<T: Message> futures_util::Stream for Stream<T> {
+impl<T: Message> futures_util::Stream for Charged<T> {
     type Item = Result<T, Status>;
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
@@ -99,7 +100,8 @@ macro_rules! serve {
     ($call:expr, |$coordinator:ident, $caller:ident, $responses:ident| $work:expr) => {{
         super::stream::admit()?;
         let call = $call;
-        let (sender, receiver) = tokio::sync::mpsc::channel(super::stream::RESPONSE_BUFFER);
+        // The charge of the response that is being sent covers only one more.
+        let (sender, receiver) = tokio::sync::mpsc::channel(1);
         tokio::spawn(batond_base::core_thread::pausable(async move {
             let ($coordinator, $caller, $responses) = (&call.coordinator, &call.caller, &sender);
             let ended = tokio::select! {
@@ -113,7 +115,7 @@ macro_rules! serve {
                 let _ = sender.send(Err(status)).await;
             }
         }));
-        Ok(super::stream::Stream::respond(receiver))
+        Ok(super::stream::respond(receiver))
     }};
 }
 

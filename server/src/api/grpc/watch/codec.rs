@@ -1,11 +1,10 @@
 //! Encoding and fragmentation of watch responses, whose events are already serialized.
 
-use baton_proto::etcdserverpb::{WatchRequest, WatchResponse};
-use bytes::{BufMut, Bytes};
+use baton_proto::etcdserverpb::WatchResponse;
+use bytes::Bytes;
 use prost::Message;
-use tonic::Status;
-use tonic::codec::{Codec, EncodeBuf, Encoder};
-use tonic_prost::ProstDecoder;
+
+use crate::api::grpc::message_body::Encode;
 
 /// A watch response with pre-encoded events, so that an event is encoded once for all its watchers.
 #[derive(Debug, Default)]
@@ -53,43 +52,16 @@ pub(super) fn fragments(head: &WatchResponse, events: Vec<Bytes>, bytes_max: usi
     frames
 }
 
-/// The codec of the watch stream.
-#[derive(Debug, Default)]
-pub(super) struct WatchCodec;
-
-/// Writes [`Frame`]s.
-#[derive(Debug, Default)]
-pub(super) struct FrameEncoder;
-
-impl Codec for WatchCodec {
-    type Encode = Frame;
-    type Decode = WatchRequest;
-    type Encoder = FrameEncoder;
-    type Decoder = ProstDecoder<WatchRequest>;
-
-    fn encoder(&mut self) -> FrameEncoder {
-        FrameEncoder
+impl Encode for Frame {
+    fn length(&self) -> usize {
+        self.head.encoded_len() + self.events.iter().map(Bytes::len).sum::<usize>()
     }
 
-    fn decoder(&mut self) -> ProstDecoder<WatchRequest> {
-        ProstDecoder::default()
-    }
-}
-
-impl Encoder for FrameEncoder {
-    type Item = Frame;
-    type Error = Status;
-
-    fn encode(&mut self, frame: Frame, buf: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        write(&frame, buf);
-        Ok(())
-    }
-}
-
-fn write(frame: &Frame, buf: &mut impl BufMut) {
-    frame.head.encode_raw(buf);
-    for event in &frame.events {
-        buf.put_slice(event);
+    fn write(&self, buffer: &mut Vec<u8>) {
+        self.head.encode_raw(buffer);
+        for event in &self.events {
+            buffer.extend_from_slice(event);
+        }
     }
 }
 
@@ -124,7 +96,8 @@ mod tests {
             events: vec![event.clone(), event],
         };
         let mut bytes = Vec::new();
-        write(&frame, &mut bytes);
+        frame.write(&mut bytes);
+        assert_eq!(frame.length(), bytes.len());
         let event = Event {
             kv: Some(kv),
             ..Event::default()

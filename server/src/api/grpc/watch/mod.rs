@@ -1,4 +1,5 @@
-//! `etcdserverpb.Watch` handler. Implemented without tonic's generated server, because it needs its own [`codec`].
+//! `etcdserverpb.Watch` handler. It sends [pre-encoded events](codec), which tonic's generated
+//! server cannot.
 
 mod codec;
 mod session;
@@ -17,12 +18,13 @@ use batond_base::telemetry::audit::Origin;
 use batond_coordination::rpc::error::RpcError;
 use batond_coordination::rpc::table::watch as rpcs;
 use batond_coordination::rpc::{self, metadata};
-use futures_util::{Stream, stream};
+use futures_util::stream;
 use tonic::server::{Grpc, NamedService, StreamingService};
 use tonic::{Request, Response, Status, Streaming};
+use tonic_prost::ProstCodec;
 
 use super::auth_interceptor::RejectedToken;
-use codec::{Frame, WatchCodec};
+use super::message_body::{self, Placeholder};
 use session::{Progress, Session};
 
 /// Number of distinct jitter offsets for progress notifications.
@@ -73,7 +75,7 @@ impl WatchServer {
             let frame = session.next().await?;
             Some((frame, session))
         });
-        let mut response = Response::<Frames>::new(Box::pin(frames));
+        let mut response = message_body::respond(Box::pin(frames));
         response.extensions_mut().insert(memory);
         Ok(response)
     }
@@ -97,10 +99,10 @@ impl NamedService for WatchServer {
     const NAME: &'static str = "etcdserverpb.Watch";
 }
 
-type Frames = Pin<Box<dyn Stream<Item = Result<Frame, Status>> + Send>>;
+type Frames = Placeholder<()>;
 
 impl StreamingService<WatchRequest> for WatchServer {
-    type Response = Frame;
+    type Response = ();
     type ResponseStream = Frames;
     type Future = std::future::Ready<Result<Response<Frames>, Status>>;
 
@@ -124,7 +126,7 @@ impl tower::Service<http::Request<tonic::body::Body>> for WatchServer {
             if request.uri().path() != "/etcdserverpb.Watch/Watch" {
                 return Ok(Status::unimplemented("").into_http());
             }
-            let mut grpc = Grpc::new(WatchCodec)
+            let mut grpc = Grpc::new(ProstCodec::default())
                 .apply_max_message_size_config(Some(service.decode_max), Some(usize::MAX));
             Ok(grpc.streaming(service, request).await)
         })
