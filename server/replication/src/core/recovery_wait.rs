@@ -26,7 +26,10 @@ impl Core {
 
     /// Whether [`propose`](Self::propose) refuses `op`, because it may grant a delayed hold.
     pub fn delays_write(&self, op: &Op) -> bool {
-        self.delays_holds() && recovery::delays_write(op, &|range| self.exists(range))
+        // The commonest write needs no lookup.
+        !matches!(op, Op::Put(put) if put.lease == 0)
+            && self.delays_holds()
+            && recovery::delays_write(op, &|range| self.exists(range))
     }
 
     /// Returns once `is_delayed` is false. Checks again after each applied entry.
