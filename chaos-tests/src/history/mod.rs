@@ -403,8 +403,6 @@ pub enum RecipeEvent {
     Arrived(String),
     /// The client saw that a latch lacks this many arrivals.
     Missing(u32),
-    /// The client was chosen to start the cron job due at this time, in seconds.
-    Started(u64),
     /// A rate limiter granted this many permits.
     Permitted(u32),
     /// The client was registered with this value.

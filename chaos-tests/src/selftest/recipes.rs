@@ -48,7 +48,6 @@ mutations! {
         },
     }
     pace::CHECKER {
-        "a schedule's tick runs twice" => |history, rng| repeat(history, rng, |what| matches!(what, RecipeEvent::Started(_))),
         "a rate limiter exceeds its rate" => |history, rng| {
             change(history, rng, |what| match what {
                 RecipeEvent::Permitted(_) => Some(RecipeEvent::Permitted(1000)),

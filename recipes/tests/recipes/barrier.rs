@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use baton_client::{Client, Put};
-use baton_recipes::{Barrier, CountdownLatch, Error};
 
-use crate::support::{Server, count_watch_streams, on_both};
+use crate::support::{Server, count_watch_streams, handle, on_both};
 
 on_both! {
     async fn opening_releases_all_waiters_with_the_revision(server: Server) {
-        let barrier = Barrier::new(&server.client, "gate").unwrap();
+        let barrier = handle(&server.client).barrier("gate").unwrap();
         let closed = barrier.close().await.unwrap();
         assert_eq!(barrier.close().await.unwrap(), closed, "closing again changes nothing");
         let waiters: Vec<_> = (0..10)
@@ -28,9 +27,9 @@ on_both! {
     async fn killing_the_watch_stream_does_not_open_a_barrier(server: Server) {
         let (proxy, client) = server.proxy().await;
         let mut watched = count_watch_streams(&proxy);
-        let direct = Barrier::new(&server.client, "gate").unwrap();
+        let direct = handle(&server.client).barrier("gate").unwrap();
         direct.close().await.unwrap();
-        let barrier = Barrier::new(&client, "gate").unwrap();
+        let barrier = handle(&client).barrier("gate").unwrap();
         let waiter = tokio::spawn(async move { barrier.wait().await });
         for streams in 1..=3 {
             watched.wait_for(|streams_so_far| *streams_so_far >= streams).await.unwrap();
@@ -46,9 +45,9 @@ on_both! {
     async fn a_compacted_watch_does_not_open_a_barrier(server: Server) {
         let (proxy, client) = server.proxy().await;
         let mut watched = count_watch_streams(&proxy);
-        let direct = Barrier::new(&server.client, "gate").unwrap();
+        let direct = handle(&server.client).barrier("gate").unwrap();
         direct.close().await.unwrap();
-        let barrier = Barrier::new(&client, "gate").unwrap();
+        let barrier = handle(&client).barrier("gate").unwrap();
         let waiter = tokio::spawn(async move { barrier.wait().await });
         watched.wait_for(|streams| *streams >= 1).await.unwrap();
         // Compact the watch's resume revision while it is disconnected.
@@ -69,9 +68,9 @@ on_both! {
     async fn a_disconnected_waiter_passes_a_barrier_that_opened_in_compacted_history(server: Server) {
         let (proxy, client) = server.proxy().await;
         let mut watched = count_watch_streams(&proxy);
-        let direct = Barrier::new(&server.client, "gate").unwrap();
+        let direct = handle(&server.client).barrier("gate").unwrap();
         direct.close().await.unwrap();
-        let barrier = Barrier::new(&client, "gate").unwrap();
+        let barrier = handle(&client).barrier("gate").unwrap();
         let waiter = tokio::spawn(async move { barrier.wait().await });
         watched.wait_for(|streams| *streams >= 1).await.unwrap();
         proxy.cut();
@@ -84,11 +83,11 @@ on_both! {
     async fn a_disconnected_waiter_passes_a_latch_that_opened_and_was_reset(server: Server) {
         let (proxy, client) = server.proxy().await;
         let mut watched = count_watch_streams(&proxy);
-        let latch = CountdownLatch::new(&client, "l", 2).unwrap();
+        let latch = handle(&client).countdown_latch("l", 2).unwrap();
         let waiter = tokio::spawn(async move { latch.wait().await });
         watched.wait_for(|streams| *streams >= 1).await.unwrap();
         proxy.cut();
-        let direct = CountdownLatch::new(&server.client, "l", 2).unwrap();
+        let direct = handle(&server.client).countdown_latch("l", 2).unwrap();
         for round in [&["a"][..], &["a", "b"]] {
             for who in round {
                 direct.arrive(who).await.unwrap();
@@ -100,15 +99,15 @@ on_both! {
     }
 
     async fn a_disconnected_waiter_gets_a_result_that_was_forgotten(server: Server) {
-        let (proxy, session) = server.proxied_session(Duration::from_secs(600)).await;
-        let direct = server.long_session().await.run_once("w").unwrap();
+        let (proxy, baton) = server.proxied_handle(Duration::from_secs(600)).await;
+        let direct = server.long_handle().await.run_once("w").unwrap();
         let mut waiter = None;
-        let first = direct.run(|_| async {
-            let once = session.run_once("w").unwrap();
-            waiter = Some(tokio::spawn(async move { once.run(async |_| Ok::<_, Error>("second")).await }));
+        let first = direct.run(async |_| {
+            let once = baton.run_once("w").unwrap();
+            waiter = Some(tokio::spawn(async move { once.run(async |_| Ok("second")).await }));
             server.wait_for_count("baton.recipes/once/w/line/", 2).await;
             proxy.cut();
-            Ok::<_, Error>("first")
+            Ok("first")
         });
         first.await.unwrap();
         direct.forget().await.unwrap();
@@ -117,7 +116,7 @@ on_both! {
     }
 
     async fn a_waiter_that_is_dropped_leaves_nothing_behind(server: Server) {
-        let barrier = Barrier::new(&server.client, "gate").unwrap();
+        let barrier = handle(&server.client).barrier("gate").unwrap();
         barrier.close().await.unwrap();
         let waiter = tokio::spawn({
             let barrier = barrier.clone();
@@ -132,6 +131,6 @@ on_both! {
 #[tokio::test]
 async fn an_empty_barrier_name_is_rejected() {
     let client = Client::new(["127.0.0.1:1"]).unwrap();
-    let error = Barrier::new(&client, "").unwrap_err();
+    let error = handle(&client).barrier("").unwrap_err();
     assert_eq!(error.to_string(), "barrier name must not be empty");
 }

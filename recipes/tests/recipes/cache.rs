@@ -1,9 +1,9 @@
 //! `Cache`: a local copy of a key prefix that a watch keeps current.
 
 use baton_client::{Delete, Put, Txn};
-use baton_recipes::{Cache, Change, Group};
+use baton_recipes::Change;
 
-use crate::support::{Server, on_both, wait_for_warning};
+use crate::support::{Server, handle, on_both, wait_for_warning};
 
 /// Formats the changed keys as `key=value`, with `-` for a deletion.
 fn reported(change: &Change) -> Vec<String> {
@@ -17,7 +17,7 @@ fn reported(change: &Change) -> Vec<String> {
 on_both! {
     async fn a_transaction_appears_as_one_change(server: Server) {
         server.client.put(("c/a", "1")).await.unwrap();
-        let cache = Cache::open(&server.client, "c/").await.unwrap();
+        let cache = handle(&server.client).cache("c/").await.unwrap();
         let mut changes = cache.changes();
         assert_eq!(reported(&changes.next().await), ["c/a=1"]);
         let txn = Txn::new().then(Put::new("c/b", "2")).then(Delete::key("c/a")).then(Put::new("d", ""));
@@ -33,7 +33,7 @@ on_both! {
         for key in ["c/a", "c/b", "c/c"] {
             server.client.put((key, "1")).await.unwrap();
         }
-        let cache = Cache::open(&client, "c/").await.unwrap();
+        let cache = handle(&client).cache("c/").await.unwrap();
         let mut changes = cache.changes();
         assert_eq!(changes.next().await.keys.len(), 3);
         proxy.cut();
@@ -49,7 +49,7 @@ on_both! {
 
     async fn a_cache_is_not_current_while_it_is_disconnected(server: Server) {
         let (proxy, client) = server.proxy().await;
-        let cache = Cache::open(&client, "disconnected/").await.unwrap();
+        let cache = handle(&client).cache("disconnected/").await.unwrap();
         assert!(cache.is_current());
         proxy.cut();
         wait_for_warning("the view of the keys under \"disconnected/\" is not current").await;
@@ -62,7 +62,7 @@ on_both! {
 
     async fn a_group_view_is_not_current_while_it_is_disconnected(server: Server) {
         let (proxy, client) = server.proxy().await;
-        let members = Group::new(&client, "cut-group").unwrap().members().await.unwrap();
+        let members = handle(&client).group("cut-group").unwrap().members().await.unwrap();
         assert!(members.is_current());
         proxy.cut();
         wait_for_warning("the view of the keys under \"cut-group/\" is not current").await;
@@ -70,7 +70,7 @@ on_both! {
     }
 
     async fn wait_for_accepts_a_revision_outside_the_prefix(server: Server) {
-        let cache = Cache::open(&server.client, "c/").await.unwrap();
+        let cache = handle(&server.client).cache("c/").await.unwrap();
         server.client.put(("c/a", "1")).await.unwrap();
         let elsewhere = server.client.put(("d", "")).await.unwrap().header.unwrap().revision;
         cache.wait_for(elsewhere).await.unwrap();

@@ -5,9 +5,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use baton_client::{Client, Options, Put, Txn};
-use baton_recipes::{Config, ConfigBuilder, Error};
+use baton_recipes::{ConfigBuilder, Error};
 
-use crate::support::{Server, on_both, wait_for_warning};
+use crate::support::{Server, handle, on_both, wait_for_warning};
 
 type Limits = BTreeMap<String, u32>;
 
@@ -20,7 +20,9 @@ async fn put(server: &Server, limits: &[(&str, &str)]) {
 }
 
 fn checked(client: &Client, last_good: &Path) -> ConfigBuilder<Limits> {
-    let config = Config::<Limits>::builder(client, "config/").last_good(last_good);
+    let config = handle(client)
+        .config::<Limits>("config/")
+        .last_good(last_good);
     config.check(|limits| match limits.get("low") > limits.get("high") {
         true => Err("low is above high"),
         false => Ok(()),
@@ -44,7 +46,7 @@ on_both! {
 
     async fn a_validator_that_panics_does_not_stop_later_updates(server: Server) {
         put(&server, &[("high", "1")]).await;
-        let config = Config::<Limits>::builder(&server.client, "config/").check(|limits| {
+        let config = handle(&server.client).config::<Limits>("config/").check(|limits| {
             assert!(limits["high"] != 2, "high is two");
             Ok::<_, String>(())
         });
@@ -76,7 +78,7 @@ on_both! {
         let config = checked(&server.client, &copy).open().await.unwrap();
         assert_eq!(config.get().len(), 1);
         assert_eq!(config.fault().unwrap().to_string(), "config/: low is above high");
-        let without_copy = Config::<Limits>::builder(&server.client, "config/").check(|_| Err("no"));
+        let without_copy = handle(&server.client).config::<Limits>("config/").check(|_| Err("no"));
         assert!(matches!(without_copy.open().await, Err(Error::Config(_))));
     }
 }

@@ -1,20 +1,20 @@
-//! Sessions that are configured by variables. The unit tests cover precedence and errors.
+//! Handles that are configured by variables. The unit tests cover precedence and errors.
 
 use std::path::Path;
 
 use baton_client::authpb::{Permission, permission};
-use baton_recipes::{Session, SessionBuilder};
+use baton_recipes::{Baton, BatonBuilder};
 use baton_test_cluster::certificates::Authority;
 use baton_testing::TestServer;
 
 use crate::test_server::batond;
 
-async fn open(server: &TestServer, directory: &Path, variables: &str) -> Session {
+async fn open(server: &TestServer, directory: &Path, variables: &str) -> Baton {
     let file = directory.join("client.env");
     let (_, address) = server.url().split_once("://").unwrap();
     std::fs::write(&file, format!("BATONCTL_ENDPOINTS={address}\n{variables}")).unwrap();
-    let builder = SessionBuilder::from_env_file(file).unwrap();
-    builder.open().await.unwrap()
+    let builder = BatonBuilder::from_env_file(file).unwrap();
+    crate::support::open(builder).await
 }
 
 #[tokio::test]
@@ -28,12 +28,12 @@ async fn a_ca_beside_the_env_file_enables_tls() {
     let server = TestServer::start_with(&mut command).unwrap();
     let directory = tempfile::tempdir().unwrap();
     std::fs::copy(authority.certificate(), directory.path().join("ca.crt")).unwrap();
-    let session = open(&server, directory.path(), "BATONCTL_CACERT=ca.crt").await;
-    assert!(session.is_alive());
+    let baton = open(&server, directory.path(), "BATONCTL_CACERT=ca.crt").await;
+    baton.health().await.unwrap();
 }
 
-/// Returns a session whose user may use only the lock "a".
-async fn narrow_session() -> anyhow::Result<(TestServer, Session)> {
+/// Returns a handle whose user may use only the lock "a".
+async fn narrow_handle() -> anyhow::Result<(TestServer, Baton)> {
     let server = TestServer::start_with(&mut batond())?;
     let admin = server.client();
     for name in ["root", "app"] {
@@ -53,19 +53,19 @@ async fn narrow_session() -> anyhow::Result<(TestServer, Session)> {
     admin.auth_enable().await?;
 
     let directory = tempfile::tempdir()?;
-    let session = open(&server, directory.path(), "BATONCTL_USER=app:pw").await;
-    Ok((server, session))
+    let baton = open(&server, directory.path(), "BATONCTL_USER=app:pw").await;
+    Ok((server, baton))
 }
 
 #[tokio::test]
 async fn a_user_with_one_lock_grant_resumes_the_hold_of_any_task() -> anyhow::Result<()> {
-    let (_server, session) = narrow_session().await?;
-    let first = session.mutex("a").lock().await?;
-    let second = crate::support::spawn_waiter(session.mutex("a").lock()).await;
+    let (_server, baton) = narrow_handle().await?;
+    let first = baton.mutex("a").lock().await?;
+    let second = crate::support::spawn_waiter(baton.mutex("a").lock()).await;
     first.release().await?;
     let second = second.await??;
-    let resumed = Session::builder(session.client())
-        .resume(session.detach())
+    let resumed = Baton::builder(baton.client())
+        .resume(baton.session().await?.detach())
         .await?;
     let recovered = resumed.mutex("a").try_lock().await?;
     assert_eq!(recovered.map(|it| it.token()), Some(second.token()));
@@ -74,11 +74,11 @@ async fn a_user_with_one_lock_grant_resumes_the_hold_of_any_task() -> anyhow::Re
 
 #[tokio::test]
 async fn a_user_with_one_lock_grant_holds_under_the_default_label() -> anyhow::Result<()> {
-    let (_server, session) = narrow_session().await?;
-    let _held = session.mutex("a").lock().await?;
-    let info = session.mutex("a").inspect().await?;
+    let (_server, baton) = narrow_handle().await?;
+    let _held = baton.mutex("a").lock().await?;
+    let info = baton.mutex("a").inspect().await?;
     let label = &info.holders().next().unwrap().label;
-    let start = format!("{}: recipes", Session::process_label());
+    let start = format!("{}: recipes", BatonBuilder::process_label());
     assert!(label.starts_with(&start), "{label}");
     Ok(())
 }

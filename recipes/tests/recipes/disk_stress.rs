@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use baton_client::{Client, Put};
-use baton_recipes::Session;
+use baton_recipes::Baton;
 use baton_test_cluster::process::Cluster;
 use baton_test_cluster::programs::baton;
 use futures_util::future::try_join_all;
@@ -62,10 +62,10 @@ async fn with_room<T>(write: impl AsyncFn() -> Result<T>) -> Result<T> {
     }
 }
 
-async fn lock_and_work(session: &Session, rounds: &Cell<u64>) -> Result<()> {
-    let queue = session.queue("jobs")?;
+async fn lock_and_work(baton: &Baton, rounds: &Cell<u64>) -> Result<()> {
+    let queue = baton.queue("jobs")?;
     loop {
-        let guard = session.mutex("turns").lock().await?;
+        let guard = baton.mutex("turns").lock().await?;
         with_room(async || Ok(queue.push("job").await?)).await?;
         queue.pop().await?.ack().await?;
         guard.release().await?;
@@ -87,10 +87,8 @@ async fn writing_ten_times_the_quota_keeps_the_disk_bounded_and_the_lock_held() 
         .started()
         .await?;
     // A separate connection, so that no renewal waits behind the large values.
-    let session = Session::builder(&Client::new(cluster.urls())?)
-        .open()
-        .await?;
-    let held = session.mutex("held").lock().await?;
+    let baton = Baton::builder(&Client::new(cluster.urls())?).build();
+    let held = baton.mutex("held").lock().await?;
 
     let (mut disk, mut data, rounds) = (0, 0, Cell::new(0));
     let measure = async {
@@ -107,7 +105,7 @@ async fn writing_ten_times_the_quota_keeps_the_disk_bounded_and_the_lock_held() 
     let writer = Client::new(cluster.urls())?;
     tokio::select! {
         written = put_all(&writer, quota, live) => written?,
-        worked = lock_and_work(&session, &rounds) => worked?,
+        worked = lock_and_work(&baton, &rounds) => worked?,
         () = measure => {}
     }
     let figures = format!(
@@ -117,7 +115,7 @@ async fn writing_ten_times_the_quota_keeps_the_disk_bounded_and_the_lock_held() 
     );
     eprintln!("{case}: {figures}; {} locks and jobs", rounds.get());
     assert!(disk <= bound(data.min(quota + quota / 10)), "{figures}");
-    assert!(rounds.get() > 0 && session.is_alive());
+    assert!(rounds.get() > 0 && held.is_held());
     with_room(async || Ok(held.put("fenced", "still held").await?)).await?;
     Ok(())
 }

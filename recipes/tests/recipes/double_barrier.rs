@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use baton_client::{Client, Get, Put};
-use baton_recipes::{DoubleBarrier, EnterError, Error, Inside, Session};
+use baton_recipes::{Baton, DoubleBarrier, EnterError, Error, Inside};
 use baton_test_cluster::grpc_proxy::{Action, Proxy};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::support::{
-    Server, count_watch_streams, deletes, drop_without_runtime, on_both, puts, test_timeout,
+    Server, count_watch_streams, deletes, drop_without_runtime, on_both, open, puts, session_of,
+    single_session, test_timeout,
 };
 
 const ROOT: &str = "baton.recipes/double-barrier/stage/";
@@ -21,11 +22,11 @@ const GENERATION: &str = "baton.recipes/double-barrier/stage/generation";
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
 async fn member(server: &Server, me: &str) -> DoubleBarrier {
-    member_of(&server.session().await, me)
+    member_of(&server.handle().await, me)
 }
 
-fn member_of(session: &Session, me: &str) -> DoubleBarrier {
-    session.double_barrier("stage", NAMES, me).unwrap()
+fn member_of(baton: &Baton, me: &str) -> DoubleBarrier {
+    baton.double_barrier("stage", NAMES, me).unwrap()
 }
 
 /// Spawns `enter`, and returns once `place` members are registered.
@@ -41,19 +42,19 @@ async fn entering(
 }
 
 /// Enters the barrier with three members, one per session.
-async fn inside(server: &Server, sessions: &[Session; 3]) -> [Inside; 3] {
-    let [a, b, c] = [0, 1, 2].map(|index| member_of(&sessions[index], NAMES[index]));
+async fn inside(server: &Server, handles: &[Baton; 3]) -> [Inside; 3] {
+    let [a, b, c] = [0, 1, 2].map(|index| member_of(&handles[index], NAMES[index]));
     let a = entering(server, &a, 1).await;
     let b = entering(server, &b, 2).await;
     let c = c.enter().await.unwrap();
     [a.await.unwrap().unwrap(), b.await.unwrap().unwrap(), c]
 }
 
-async fn three_sessions(server: &Server) -> [Session; 3] {
+async fn three_handles(server: &Server) -> [Baton; 3] {
     [
-        server.session().await,
-        server.session().await,
-        server.session().await,
+        server.handle().await,
+        server.handle().await,
+        server.handle().await,
     ]
 }
 
@@ -85,9 +86,9 @@ on_both! {
 
     async fn a_barrier_with_more_members_than_one_read_returns_is_passed_by_all(server: Server) {
         const SIZE: usize = 24;
-        let session = server.session().await;
+        let baton = server.handle().await;
         let members = (0..SIZE).map(|me| {
-            let barrier = session.double_barrier("stage", SIZE, me.to_string()).unwrap();
+            let barrier = baton.double_barrier("stage", SIZE, me.to_string()).unwrap();
             tokio::spawn(async move {
                 let inside = barrier.enter().await.unwrap();
                 assert_eq!(inside.members().len(), SIZE);
@@ -121,8 +122,8 @@ on_both! {
 
     async fn reused_sessions_never_enter_a_stale_generation(server: Server) {
         let mut members = Vec::new();
-        for (me, session) in NAMES.into_iter().zip(three_sessions(&server).await) {
-            let barrier = member_of(&session, me);
+        for (me, baton) in NAMES.into_iter().zip(three_handles(&server).await) {
+            let barrier = member_of(&baton, me);
             members.push(tokio::spawn(async move {
                 for generation in 0..10 {
                     let inside = barrier.enter().await.unwrap();
@@ -161,15 +162,15 @@ on_both! {
         let b = member(&server, "b").await;
         let b = entering(&server, &b, 2).await;
         // The last member registers and does nothing else.
-        let dead = server.session().await;
+        let dead = server.handle().await;
         let key = format!("{MEMBERS}c");
-        server.client.put(Put::new(key, "3").lease(dead.id().lease())).await.unwrap();
+        server.client.put(Put::new(key, "3").lease(session_of(&dead).await.id().lease())).await.unwrap();
         let a = a.await.unwrap().unwrap();
         let b = b.await.unwrap().unwrap();
         assert_eq!(a.members(), NAMES);
         assert_eq!(b.members(), NAMES);
         // The crashed member does not block leaving either.
-        server.revoke(&dead).await;
+        server.revoke(&session_of(&dead).await).await;
         let a = leaving(a);
         b.leave().await.unwrap();
         a.await.unwrap().unwrap();
@@ -177,10 +178,10 @@ on_both! {
 
     async fn a_timeout_names_the_missing_member(server: Server) {
         let (a, b) = (member(&server, "a").await, member(&server, "b").await);
-        let dead = server.session().await;
+        let (dead, session) = single_session(Baton::builder(&server.client)).await;
         let c = member_of(&dead, "c");
         let c = entering(&server, &c, 1).await;
-        server.revoke(&dead).await;
+        server.revoke(&session).await;
         c.await.unwrap().unwrap_err();
         let limit = Duration::from_millis(300);
         let (a, b) = tokio::join!(a.enter_within(limit), b.enter_within(limit));
@@ -233,8 +234,8 @@ on_both! {
     }
 
     async fn a_restarted_member_rejoins_its_generation(server: Server) {
-        let [a, b, c] = three_sessions(&server).await;
-        let before = c.clone();
+        let [a, b, c] = three_handles(&server).await;
+        let before = session_of(&c).await;
         let inside = inside(&server, &[a, b, c]).await;
         // Simulate a crash, which leaves the old key in place.
         before.detach();
@@ -250,21 +251,21 @@ on_both! {
     }
 
     async fn a_member_that_crashes_inside_does_not_block_leaving(server: Server) {
-        let sessions = three_sessions(&server).await;
-        let [a, b, dead] = inside(&server, &sessions).await;
+        let handles = three_handles(&server).await;
+        let [a, b, dead] = inside(&server, &handles).await;
         let (a, b) = (leaving(a), leaving(b));
         server.wait_for_count(&format!("{ROOT}left/"), 2).await;
-        server.revoke(&sessions[2]).await;
+        server.revoke(&session_of(&handles[2]).await).await;
         a.await.unwrap().unwrap();
         b.await.unwrap().unwrap();
         drop(dead);
     }
 
     async fn the_barrier_closes_again_after_all_members_crash_inside(server: Server) {
-        let sessions = three_sessions(&server).await;
-        let dead = inside(&server, &sessions).await;
-        for session in &sessions {
-            server.revoke(session).await;
+        let handles = three_handles(&server).await;
+        let dead = inside(&server, &handles).await;
+        for baton in &handles {
+            server.revoke(&session_of(baton).await).await;
         }
         assert_eq!(server.count(READY).await, 1);
         let a = member(&server, "a").await;
@@ -303,17 +304,17 @@ on_both! {
     }
 
     async fn a_rejoining_member_keeps_its_generation_open(server: Server) {
-        let sessions = three_sessions(&server).await;
-        let dead = inside(&server, &sessions).await;
-        server.revoke(&sessions[0]).await;
-        server.revoke(&sessions[1]).await;
+        let handles = three_handles(&server).await;
+        let dead = inside(&server, &handles).await;
+        server.revoke(&session_of(&handles[0]).await).await;
+        server.revoke(&session_of(&handles[1]).await).await;
         // `b` is rejoining while the last member inside crashes.
         let (proxy, client) = server.proxy().await;
         let (come, is_coming) = gate_puts(&proxy, MEMBERS);
         let b = through(&client, "b").await;
         let b = tokio::spawn(async move { b.enter().await });
         reached(is_coming).await;
-        server.revoke(&sessions[2]).await;
+        server.revoke(&session_of(&handles[2]).await).await;
         // `a` sees no member inside and is about to end the generation.
         let (proxy, client) = server.proxy().await;
         let (finish, is_finishing) = gate_puts(&proxy, GENERATION);
@@ -331,11 +332,11 @@ on_both! {
     async fn the_last_member_to_leave_waits_for_a_rejoining_member(server: Server) {
         let (proxy, client) = server.proxy().await;
         let (finish, is_finishing) = gate_puts(&proxy, GENERATION);
-        let through_proxy = Session::open(&client, test_timeout()).await.unwrap();
-        let sessions = [through_proxy, server.session().await, server.session().await];
-        let [a, b, c] = inside(&server, &sessions).await;
-        server.revoke(&sessions[1]).await;
-        server.revoke(&sessions[2]).await;
+        let through_proxy = open(Baton::builder(&client).ttl(test_timeout())).await;
+        let handles = [through_proxy, server.handle().await, server.handle().await];
+        let [a, b, c] = inside(&server, &handles).await;
+        server.revoke(&session_of(&handles[1]).await).await;
+        server.revoke(&session_of(&handles[2]).await).await;
         let a = leaving(a);
         reached(is_finishing).await;
         let back = member(&server, "b").await.enter().await.unwrap();
@@ -350,10 +351,10 @@ on_both! {
     }
 
     async fn a_mismatched_member_count_is_rejected(server: Server) {
-        let session = server.session().await;
-        let three = session.double_barrier("stage", 3, "a").unwrap();
+        let baton = server.handle().await;
+        let three = baton.double_barrier("stage", 3, "a").unwrap();
         let waiting = entering(&server, &three, 1).await;
-        let other = server.session().await;
+        let other = server.handle().await;
         let two = other.double_barrier("stage", 2, "b").unwrap();
         let error = two.enter().await.unwrap_err();
         assert_eq!(
@@ -365,10 +366,10 @@ on_both! {
     }
 
     async fn an_extra_member_is_rejected_with_the_roster(server: Server) {
-        let sessions = three_sessions(&server).await;
-        let inside = inside(&server, &sessions).await;
-        let session = server.session().await;
-        let error = session.double_barrier("stage", 3, "d").unwrap().enter().await.unwrap_err();
+        let handles = three_handles(&server).await;
+        let inside = inside(&server, &handles).await;
+        let baton = server.handle().await;
+        let error = baton.double_barrier("stage", 3, "d").unwrap().enter().await.unwrap_err();
         assert!(error.to_string().starts_with("the barrier is full with 3 members (a, b, c)"), "{error}");
         drop(inside);
     }
@@ -406,8 +407,8 @@ on_both! {
     }
 
     async fn dropping_the_guard_leaves_the_barrier(server: Server) {
-        let sessions = three_sessions(&server).await;
-        let [a, b, c] = inside(&server, &sessions).await;
+        let handles = three_handles(&server).await;
+        let [a, b, c] = inside(&server, &handles).await;
         drop(a);
         drop(b);
         c.leave().await.unwrap();
@@ -416,9 +417,9 @@ on_both! {
     }
 
     async fn invalid_arguments_are_rejected(server: Server) {
-        let session = server.session().await;
+        let baton = server.handle().await;
         let refused = |name: &str, members: &[&str], me: &str| {
-            session.double_barrier(name, members, me).unwrap_err().to_string()
+            baton.double_barrier(name, members, me).unwrap_err().to_string()
         };
         assert!(refused("", &["a"], "a").contains("double barrier name must not be empty"));
         assert!(refused("x/y", &["a"], "a").contains("use \"-\" or \".\""));
@@ -427,23 +428,24 @@ on_both! {
         assert!(refused("x", &[], "a").contains("needs at least one member"));
         assert!(refused("x", &["a", "a"], "a").contains("duplicate member name"));
         assert!(refused("x", &["a", "b"], "c").contains("not one of the members a, b"));
-        let none = session.double_barrier("x", 0, "a").unwrap_err().to_string();
+        let none = baton.double_barrier("x", 0, "a").unwrap_err().to_string();
         assert!(none.contains("needs at least one member"));
     }
 
     async fn a_session_that_cannot_delete_its_member_key_is_not_renewed(server: Server) {
-        let (proxy, session) = server.proxied_session(Duration::from_secs(3)).await;
-        let barrier = session.double_barrier("stage", ["a"], "a").unwrap();
+        let (proxy, baton) = server.proxied_handle(Duration::from_secs(3)).await;
+        let barrier = baton.double_barrier("stage", ["a"], "a").unwrap();
         let inside = barrier.enter().await.unwrap();
         proxy.always(Action::Deny, |path, message| deletes(path, message, MEMBERS));
+        let session = session_of(&baton).await;
         drop(inside);
         session.lost().await;
         server.wait_for_count(MEMBERS, 0).await;
     }
 
     async fn a_member_that_is_dropped_on_any_thread_leaves(server: Server) {
-        let session = server.session().await;
-        let barrier = session.double_barrier("stage", ["a"], "a").unwrap();
+        let baton = server.handle().await;
+        let barrier = baton.double_barrier("stage", ["a"], "a").unwrap();
         let inside = barrier.enter().await.unwrap();
         drop_without_runtime(inside);
         server.wait_for_count(MEMBERS, 0).await;
@@ -455,17 +457,17 @@ async fn waiting_at_large_barrier(
     server: &Server,
     me: &str,
 ) -> (Proxy, JoinHandle<Result<Inside, EnterError>>) {
-    let (proxy, session) = server.proxied_session(test_timeout()).await;
+    let (proxy, baton) = server.proxied_handle(test_timeout()).await;
     let mut watched = count_watch_streams(&proxy);
-    let barrier = session.double_barrier("stage", 100, me).unwrap();
+    let barrier = baton.double_barrier("stage", 100, me).unwrap();
     let entering = tokio::spawn(async move { barrier.without_member_list().enter().await });
     watched.wait_for(|streams| *streams >= 1).await.unwrap();
     (proxy, entering)
 }
 
 async fn through(client: &Client, me: &str) -> DoubleBarrier {
-    let session = Session::open(client, test_timeout()).await.unwrap();
-    member_of(&session, me)
+    let baton = open(Baton::builder(client).ttl(test_timeout())).await;
+    member_of(&baton, me)
 }
 
 /// Blocks transactions that put a key under `prefix`. Returns the gate that releases them, and a flag that is set when one

@@ -5,14 +5,14 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use baton_client::{Client, Options};
-use baton_recipes::Session;
+use baton_recipes::Baton;
 use futures_util::future::join_all;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::server_pool::run_test;
-use crate::support::{Server, baton, test_timeout};
+use crate::support::{Server, baton, open, test_timeout};
 
 /// Long names make one more copy of the member list stand out.
 const NAME_BYTES: usize = 100;
@@ -55,11 +55,9 @@ async fn cost(server: &Server, size: usize, lists_members: bool) -> (usize, usiz
     let (proxy, _) = server.proxy().await;
     let requests = proxy.count(|_, _| true);
     let (client, bytes) = metered_client(proxy.address()).await;
-    let session = Session::open(&client, Duration::from_secs(600))
-        .await
-        .unwrap();
+    let baton = open(Baton::builder(&client).ttl(Duration::from_secs(600))).await;
     let round = async |me: usize| {
-        let mut barrier = session
+        let mut barrier = baton
             .double_barrier("stage", size, format!("{me:0NAME_BYTES$}"))
             .unwrap();
         if !lists_members {

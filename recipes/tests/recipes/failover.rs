@@ -4,19 +4,17 @@ use std::time::Duration;
 
 use baton_client::pb::compare::CompareResult;
 use baton_client::{Client, Compare, Put, Txn};
-use baton_recipes::{Error, LeaderEvent, Session};
+use baton_recipes::{Baton, Error, LeaderEvent};
 use baton_test_cluster::process::Program;
 use futures_util::StreamExt;
 use tokio::sync::watch;
 
-use crate::support::{Server, baton, etcd, spawn_waiter, test_timeout};
+use crate::support::{Server, baton, etcd, open, spawn_waiter, test_timeout};
 
 /// Increments a counter with fenced writes under a lock. A second concurrent holder would lose an update.
 async fn count_under_the_lock(client: &Client, turns: usize, done: &watch::Sender<usize>) -> usize {
-    let session = Session::open(client, Duration::from_secs(3600))
-        .await
-        .unwrap();
-    let mutex = session.mutex("counter-lock");
+    let baton = open(Baton::builder(client).ttl(Duration::from_secs(3600))).await;
+    let mutex = baton.mutex("counter-lock");
     let mut increments = 0;
     for _ in 0..turns {
         let guard = mutex.lock().await.unwrap();
@@ -60,9 +58,9 @@ async fn a_lock_outlives_the_leader(program: Program) {
     const TURNS: usize = 30;
     let mut server = Server::of(&program, 3).await;
     let leader = server.cluster.leader().await.unwrap();
-    let holder = server.long_session().await;
+    let holder = server.long_handle().await;
     let guard = holder.mutex("m").lock().await.unwrap();
-    let waiting = server.long_session().await;
+    let waiting = server.long_handle().await;
     let waiter = spawn_waiter(waiting.mutex("m").lock()).await;
     let token = holder.mutex("m").inspect().await.unwrap().waiters[0].token;
     let mut observed = holder.election("m").observe();

@@ -1,25 +1,21 @@
 //! The recipes of the handle that `connect` returns.
 
 use std::future::pending;
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use baton_recipes::{
-    Baton, Client, Delete, Error, Grant, LossReason, NewJob, Session, SessionState,
-};
+use baton_recipes::{Baton, Client, Delete, Error, Grant, LossReason, NewJob};
 use futures_util::future::join_all;
-use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+use tokio::sync::mpsc::unbounded_channel;
 use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use crate::support::{Server, is_unavailable, on_both, spawn_waiter};
+use crate::support::{Server, assert_lost, is_unavailable, on_both, spawn_candidate, spawn_waiter};
 
 const TTL: Duration = Duration::from_secs(3);
 
 fn handle(client: &Client) -> Baton {
-    Baton::new(Session::builder(client).ttl(TTL))
+    Baton::builder(client).ttl(TTL).build()
 }
 
 /// Revokes the handle's session, and waits until the handle knows.
@@ -32,25 +28,6 @@ async fn end_session(server: &Server, baton: &Baton) {
 fn outage_error() -> Error {
     let (waited, last) = (Duration::ZERO, String::new());
     baton_recipes::client::Error::Unavailable { waited, last }.into()
-}
-
-/// Spawns a candidate whose first runs fail with `errors`. Returns it with a receiver of its runs.
-fn candidate(
-    baton: &Baton,
-    mut errors: Vec<anyhow::Error>,
-) -> (JoinHandle<Result<(), Error>>, UnboundedReceiver<Grant>) {
-    let (election, (started, runs)) = (baton.election("e"), unbounded_channel());
-    let task = tokio::spawn(async move {
-        let work = election.run("", async move |leader| {
-            started.send(leader.grant().clone())?;
-            match errors.pop() {
-                Some(error) => Err(error),
-                None => pending().await,
-            }
-        });
-        work.await
-    });
-    (task, runs)
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -79,9 +56,9 @@ on_both! {
             queue.push("job").await.unwrap();
             queue.pop().await.unwrap().ack().await.unwrap();
             assert_eq!(counter.add(1).await.unwrap(), round);
-            let put = transactions.run(|txn| async move {
+            let put = transactions.run(async |txn| {
                 txn.put("k", "w");
-                Ok::<_, Error>(())
+                Ok(())
             });
             put.await.unwrap();
             barrier.enter().await.unwrap().leave().await.unwrap();
@@ -90,7 +67,7 @@ on_both! {
     }
 
     async fn a_waiter_joins_again_with_the_next_session(server: Server) {
-        let (baton, holder) = (handle(&server.client), server.session().await);
+        let (baton, holder) = (handle(&server.client), server.handle().await);
         let guard = holder.mutex("m").lock().await.unwrap();
         let waiter = spawn_waiter(baton.mutex("m").lock()).await;
         end_session(&server, &baton).await;
@@ -119,7 +96,7 @@ on_both! {
         let (proxy, client) = server.proxy().await;
         let baton = handle(&client);
         let latch = baton.election("l").latch("");
-        let (_candidate, mut runs) = candidate(&baton, Vec::new());
+        let (_candidate, mut runs) = spawn_candidate(&baton, Vec::new());
         let (handled, mut jobs) = unbounded_channel();
         let worker = baton.queue("q").unwrap().worker();
         tokio::spawn(worker.work(async move |job| Ok(handled.send(job.id().clone())?)));
@@ -128,7 +105,7 @@ on_both! {
         proxy.cut();
         server.wait_for_count("e/", 0).await;
         proxy.heal();
-        assert!(runs.recv().await.unwrap().token() > first.token());
+        assert!(runs.recv().await.unwrap().token > first.token);
         latch.changes().wait_for(|it| it.as_ref().is_some_and(Grant::is_held)).await.unwrap();
         let pushed = baton.queue("q").unwrap().push("job").await.unwrap();
         assert_eq!(jobs.recv().await.unwrap(), pushed);
@@ -137,37 +114,36 @@ on_both! {
     async fn a_shutdown_is_no_error_for_a_candidate_or_a_worker(server: Server) {
         let baton = handle(&server.client);
         let worker = tokio::spawn(baton.queue("q").unwrap().worker().work(async |_| Ok(())));
-        let (leader, mut runs) = candidate(&baton, Vec::new());
+        let (leader, mut runs) = spawn_candidate(&baton, Vec::new());
         runs.recv().await.unwrap();
-        let (standby, _runs) = candidate(&baton, Vec::new());
+        let (standby, _runs) = spawn_candidate(&baton, Vec::new());
         baton.shutdown().await.unwrap();
         for task in [worker, leader, standby] {
             task.await.unwrap().unwrap();
         }
     }
 
-    async fn a_shutdown_ends_every_form_of_leadership_after_the_stop_timeout(server: Server) {
+    async fn a_shutdown_ends_a_callback_and_a_latch_after_the_stop_timeout(server: Server) {
         // Neither the lease nor the close timeout ends a term within the test.
         let hour = Duration::from_secs(3600);
-        let builder = Session::builder(&server.client).ttl(TTL).close_timeout(hour);
-        let baton = Baton::new(builder.leader_stop_timeout(Duration::ZERO));
-        let guard = baton.election("g").campaign("").await.unwrap();
-        let task = guard.spawn(pending::<()>());
+        let builder = Baton::builder(&server.client).ttl(TTL).close_timeout(hour);
+        let baton = builder.leader_stop_timeout(Duration::ZERO).build();
         let latch = baton.election("l").latch("");
-        latch.changes().wait_for(Option::is_some).await.unwrap();
-        let (_candidate, mut runs) = candidate(&baton, Vec::new());
+        let task = latch.changes().wait_for(Option::is_some).await.unwrap().as_ref().unwrap().spawn(pending::<()>());
+        let (_candidate, mut runs) = spawn_candidate(&baton, Vec::new());
         runs.recv().await.unwrap();
         baton.shutdown().await.unwrap();
-        assert!(matches!(task.await.unwrap(), Err(Error::Lost(LossReason::Closed))));
-        for election in ["e/", "g/", "l/"] {
+        assert_lost(task.await.unwrap(), LossReason::Closed);
+        latch.ended().await.unwrap();
+        for election in ["e/", "l/"] {
             assert_eq!(server.count(election).await, 0);
         }
     }
 
     async fn a_shutdown_ends_the_term_of_a_candidate_that_is_no_longer_polled(server: Server) {
         let hour = Duration::from_secs(3600);
-        let builder = Session::builder(&server.client).ttl(TTL).close_timeout(hour);
-        let baton = Baton::new(builder.leader_stop_timeout(Duration::ZERO));
+        let builder = Baton::builder(&server.client).ttl(TTL).close_timeout(hour);
+        let baton = builder.leader_stop_timeout(Duration::ZERO).build();
         let (election, (leads, mut terms)) = (baton.election("e"), unbounded_channel());
         let mut run = Box::pin(election.run("", async move |_| {
             leads.send(())?;
@@ -183,7 +159,7 @@ on_both! {
     }
 
     async fn a_leaders_own_error_ends_the_campaign(server: Server) {
-        let (task, _runs) = candidate(&handle(&server.client), vec![AppError::OutOfStock.into()]);
+        let (task, _runs) = spawn_candidate(&handle(&server.client), vec![AppError::OutOfStock.into()]);
         let error = task.await.unwrap().unwrap_err();
         assert!(!error.is_transient());
         assert!(matches!(AppError::from(error), AppError::OutOfStock));
@@ -197,23 +173,6 @@ on_both! {
             election.run("", async |_| anyhow::bail!("the database is down")).await.unwrap_err();
         }
         assert!(began.elapsed() >= 3 * Duration::from_millis(200));
-    }
-
-    async fn a_check_after_the_deadline_makes_the_loss_final(server: Server) {
-        let (baton, (done, state)) = (handle(&server.client), oneshot::channel());
-        #[allow(clippy::disallowed_methods, reason = "runs a second runtime")]
-        std::thread::spawn(move || {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-            runtime.unwrap().block_on(async {
-                let guard = baton.mutex("m").lock().await.unwrap();
-                while guard.is_held() {
-                    #[allow(clippy::disallowed_methods, reason = "blocks the keep-alive task")]
-                    std::thread::sleep(guard.remaining());
-                }
-                done.send(*guard.session().state().borrow()).unwrap();
-            });
-        });
-        assert_eq!(state.await.unwrap(), SessionState::Lost(LossReason::DeadlinePassed));
     }
 
     async fn a_worker_stops_without_its_handle(server: Server) {
@@ -231,10 +190,10 @@ on_both! {
 
     async fn a_leader_campaigns_again_after_a_wrapped_outage_error(server: Server) {
         let wrapped = Err::<(), _>(outage_error()).context("saving").unwrap_err();
-        let (_task, mut runs) = candidate(&handle(&server.client), vec![outage_error().into(), wrapped]);
-        let mut token = runs.recv().await.unwrap().token();
+        let (_task, mut runs) = spawn_candidate(&handle(&server.client), vec![outage_error().into(), wrapped]);
+        let mut token = runs.recv().await.unwrap().token;
         for _ in 0..2 {
-            let next = runs.recv().await.unwrap().token();
+            let next = runs.recv().await.unwrap().token;
             assert!(next > std::mem::replace(&mut token, next));
         }
     }
@@ -269,41 +228,29 @@ on_both! {
         assert!(matches!(nested, Err(Error::Deadlock { .. })), "{nested:?}");
     }
 
-    async fn a_block_and_a_job_stop_while_the_sessions_runtime_is_blocked(server: Server) {
+    async fn errors_name_their_resource(server: Server) {
         let baton = handle(&server.client);
-        let (claimed, job) = oneshot::channel();
-        let ((block, blocking), (unblock, unblocked)) = (oneshot::channel(), std::sync::mpsc::channel::<()>());
-        let queue = baton.queue("q").unwrap();
-        #[allow(clippy::disallowed_methods, reason = "runs a second runtime")]
-        std::thread::spawn(move || {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-            runtime.unwrap().block_on(async {
-                queue.push("job").await.unwrap();
-                claimed.send(Arc::new(queue.pop().await.unwrap())).unwrap();
-                blocking.await.unwrap();
-                let _ = unblocked.recv();
-            });
-        });
-        let job = job.await.unwrap();
-        let job_lost = job.lost();
-        let ended = baton.mutex("m").with(async |_| {
-            block.send(()).unwrap();
-            pending::<anyhow::Result<()>>().await
-        }).await;
-        assert!(matches!(ended, Err(Error::Lost(LossReason::DeadlinePassed))), "{ended:?}");
-        assert_eq!(job_lost.await, LossReason::DeadlinePassed);
-        drop(unblock);
+        let guard = baton.mutex("orders").lock().await.unwrap();
+        let busy = baton.mutex("orders").lock().timeout(Duration::ZERO).await.unwrap_err();
+        server.client.delete(Delete::key(&guard.fence().key)).await.unwrap();
+        let lost = guard.release().await.unwrap_err();
+        let excess = baton.semaphore("orders", 1).unwrap().acquire_many(2).await.unwrap_err();
+        for error in [busy, lost, excess] {
+            assert!(error.to_string().contains("\"orders\""), "{error}");
+        }
     }
 }
 
 #[test]
-fn with_a_grace_period_an_outage_error_keeps_the_term_and_cancels_its_tasks() {
+fn with_a_grace_period_an_outage_error_keeps_the_term_and_signals_its_work() {
     crate::server_pool::run_test(crate::support::baton(), async |server: Server| {
-        let baton = Baton::new(Session::builder(&server.client).grace(Duration::from_secs(60)));
-        let (_task, mut runs) = candidate(&baton, vec![outage_error().into()]);
+        let baton = Baton::builder(&server.client)
+            .grace(Duration::from_secs(60))
+            .build();
+        let (_task, mut runs) = spawn_candidate(&baton, vec![outage_error().into()]);
         let first = runs.recv().await.unwrap();
         let second = runs.recv().await.unwrap();
-        assert!(second.is_held() && second.token() == first.token());
-        assert!(first.spawn(pending::<()>()).await.unwrap().is_err());
+        assert_eq!((second.token, second.signal.now()), (first.token, None));
+        assert!(first.signal.now().is_some());
     });
 }

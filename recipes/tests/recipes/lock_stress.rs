@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use baton_recipes::{Acquire, Hold, Session};
+use baton_recipes::{Acquire, Baton, Hold};
 use parking_lot::Mutex as Lock;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use tokio::task::JoinSet;
 
 use crate::mutex_stress::{attempt_count, disturb_creates};
-use crate::support::{Server, is_timeout, on_both};
+use crate::support::{Server, is_timeout, on_both, open};
 
 /// The percentage of each resource that holders believe they hold.
 #[derive(Clone, Default)]
@@ -79,14 +79,13 @@ async fn attempt<G: From<Hold> + 'static>(
 async fn stress<F: Future<Output = ()> + Send + 'static>(
     server: &Server,
     prefix: &'static str,
-    attempt: impl Fn(Session, SmallRng) -> F,
+    attempt: impl Fn(Baton, SmallRng) -> F,
 ) {
     let (proxy, client) = server.proxy().await;
-    let mut sessions = Vec::new();
+    let mut handles = Vec::new();
     for _ in 0..8 {
         // Long enough that expiry cannot hide a leak.
-        let session = Session::open(&client, Duration::from_secs(3600)).await;
-        sessions.push(session.unwrap());
+        handles.push(open(Baton::builder(&client).ttl(Duration::from_secs(3600))).await);
     }
     disturb_creates(&proxy, prefix);
     let mut tasks = JoinSet::new();
@@ -97,7 +96,7 @@ async fn stress<F: Future<Output = ()> + Send + 'static>(
             tasks.join_next().await.unwrap().unwrap();
         }
         let rng = SmallRng::seed_from_u64(number as u64);
-        tasks.spawn(attempt(sessions[number % sessions.len()].clone(), rng));
+        tasks.spawn(attempt(handles[number % handles.len()].clone(), rng));
         number += 1;
     }
     while let Some(done) = tasks.join_next().await {
@@ -111,10 +110,10 @@ async fn stress<F: Future<Output = ()> + Send + 'static>(
 on_both! {
     async fn cancelled_acquisitions_leak_no_permit(server: Server) {
         let taken = Usage::default();
-        stress(&server, "baton.recipes/semaphore/s/line/", |session, mut rng| {
+        stress(&server, "baton.recipes/semaphore/s/line/", |baton, mut rng| {
             let (taken, permits) = (taken.clone(), rng.random_range(1..=4));
             async move {
-                let semaphore = session.semaphore("s", 5).unwrap();
+                let semaphore = baton.semaphore("s", 5).unwrap();
                 let acquire = semaphore.acquire_many(permits);
                 let permit = attempt(acquire, rng, |_| vec![taken.take("s", permits * 20)]).await;
                 if let Some(permit) = permit {
@@ -128,10 +127,10 @@ on_both! {
 
     async fn cancelled_acquisitions_leak_no_read_write_lock(server: Server) {
         let taken = Usage::default();
-        stress(&server, "l/", |session, mut rng| {
+        stress(&server, "l/", |baton, mut rng| {
             let (taken, is_reader) = (taken.clone(), rng.random_bool(0.7));
             async move {
-                let lock = session.rw_lock("l");
+                let lock = baton.rw_lock("l");
                 if is_reader {
                     let reader = attempt(lock.read(), rng, |_| vec![taken.take("l", 1)]).await;
                     if let Some(reader) = reader
@@ -155,11 +154,11 @@ on_both! {
 
     async fn cancelled_acquisitions_leak_no_multi_lock(server: Server) {
         let taken = Usage::default();
-        stress(&server, "m/", |session, mut rng| {
+        stress(&server, "m/", |baton, mut rng| {
             let taken = taken.clone();
             let names: Vec<_> = (0..3).map(|_| format!("m/{}", rng.random_range(0..5))).collect();
             async move {
-                let all = session.multi_lock(&names);
+                let all = baton.multi_lock(&names);
                 let names = all.names().to_vec();
                 attempt(all.lock(), rng, |_| {
                     names.iter().map(|name| taken.take(name.as_str(), 100)).collect()
@@ -172,13 +171,13 @@ on_both! {
 
     async fn cancelled_campaigns_leak_no_leadership(server: Server) {
         let taken = Usage::default();
-        stress(&server, "e/", |session, mut rng| {
+        stress(&server, "e/", |baton, mut rng| {
             let taken = taken.clone();
             // Campaigns of one session are serialized, so they need a longer timeout.
             let (priority, timeout) = (rng.random_range(0..3), timeout(&mut rng) * 5);
             async move {
-                let election = session.election("e");
-                let campaign = election.campaign_with_priority("me", priority);
+                let election = baton.election("e");
+                let campaign = election.campaign("me").priority(priority);
                 let Ok(leadership) = tokio::time::timeout(timeout, campaign).await else {
                     return;
                 };

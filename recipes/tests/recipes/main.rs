@@ -4,11 +4,10 @@
 
 mod barrier;
 mod cache;
-mod compatibility;
+mod child_work;
 mod config;
 mod connect;
 mod counting;
-mod cron;
 mod disk_stress;
 mod double_barrier;
 mod double_barrier_cost;
@@ -31,12 +30,13 @@ mod queue_stress;
 mod queue_support;
 mod quotas;
 mod rate_limiter;
+mod runtimes;
 mod rw_lock;
 mod semaphore;
 mod server_pool;
 mod service;
 mod session;
-mod session_manager;
+mod session_replacement;
 mod shards;
 mod shared_session;
 mod shutdown;

@@ -12,7 +12,7 @@ on_both! {
     async fn the_timeout_covers_all_locks_together(server: Server) {
         const TIMEOUT: Duration = Duration::from_millis(200);
         const NAMES: [&str; 4] = ["a", "b", "c", "d"];
-        let (a, b) = (server.session().await, server.session().await);
+        let (a, b) = (server.handle().await, server.handle().await);
         let mut guards = Vec::new();
         for name in NAMES {
             guards.push(a.mutex(name).lock().await.unwrap());
@@ -31,8 +31,8 @@ on_both! {
     }
 
     async fn locks_that_are_held_together_are_released_together(server: Server) {
-        let session = server.session().await;
-        let guard = session.multi_lock(["a/1", "a/2", "a/1"]).lock().await.unwrap();
+        let baton = server.handle().await;
+        let guard = baton.multi_lock(["a/1", "a/2", "a/1"]).lock().await.unwrap();
         assert_eq!(server.count("a/").await, 2);
         let from = server.revision().await + 1;
         let mut watcher = server.client.watch(Watch::prefix("a/").from(from)).await.unwrap();
@@ -42,7 +42,7 @@ on_both! {
     }
 
     async fn losing_one_lock_releases_all_and_fences_writes(server: Server) {
-        let (a, b) = (server.session().await, server.session().await);
+        let (a, b) = (server.handle().await, server.handle().await);
         let guard = a.multi_lock(["a", "b"]).lock().await.unwrap();
         guard.put("data", "1").await.unwrap();
         assert_eq!(guard.fences().len(), 2);
@@ -55,13 +55,13 @@ on_both! {
     }
 
     async fn zero_or_too_many_locks_are_rejected(server: Server) {
-        let session = server.session().await;
+        let baton = server.handle().await;
         let names = |count| (0..count).map(|number| format!("n{number:03}"));
         for count in [0, MultiLock::MAX + 1] {
-            let error = session.multi_lock(names(count)).lock().await.unwrap_err();
+            let error = baton.multi_lock(names(count)).lock().await.unwrap_err();
             assert!(matches!(error, Error::Invalid(_)), "{error}");
         }
-        session.multi_lock(names(MultiLock::MAX)).lock().await.unwrap().release().await.unwrap();
+        baton.multi_lock(names(MultiLock::MAX)).lock().await.unwrap().release().await.unwrap();
         assert_eq!(server.count("n").await, 0);
     }
 }

@@ -6,14 +6,14 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use baton_client::Client;
-use baton_recipes::Session;
+use baton_recipes::Baton;
 use baton_test_cluster::grpc_proxy::{Action, Proxy};
 use parking_lot::Mutex as Lock;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use tokio::task::JoinSet;
 
-use crate::support::{Server, is_timeout, on_both, puts};
+use crate::support::{Server, is_timeout, on_both, open, puts};
 
 const SESSIONS: usize = 8;
 const NAMES: usize = 4;
@@ -44,9 +44,9 @@ pub fn disturb_creates(proxy: &Proxy, prefix: &'static str) {
 }
 
 /// Makes one attempt and cancels it at a random point.
-async fn attempt(session: Session, name: String, how: u32, wait: Duration, hold: Duration) {
-    let mutex = session.mutex(&*name);
-    let election = session.election(&*name);
+async fn attempt(baton: Baton, name: String, how: u32, wait: Duration, hold: Duration) {
+    let mutex = baton.mutex(&*name);
+    let election = baton.election(&*name);
     match how {
         0 => {
             if let Ok(guard) = tokio::time::timeout(wait, mutex.lock()).await {
@@ -74,8 +74,11 @@ async fn attempt(session: Session, name: String, how: u32, wait: Duration, hold:
             campaign.abort();
         }
         4 => {
-            let body = async |_| tokio::time::sleep(hold).await;
-            let _ = tokio::time::timeout(wait, mutex.run(body)).await;
+            let body = async |_| {
+                tokio::time::sleep(hold).await;
+                Ok(())
+            };
+            let _ = tokio::time::timeout(wait, mutex.with(body)).await;
         }
         _ => {
             let _ = tokio::time::timeout(wait, mutex.try_lock()).await;
@@ -85,10 +88,9 @@ async fn attempt(session: Session, name: String, how: u32, wait: Duration, hold:
 
 /// Runs the attempts, then checks that only live holders and waiters have keys.
 async fn stress(server: &Server, client: &Client) {
-    let mut sessions = Vec::new();
+    let mut handles = Vec::new();
     for _ in 0..SESSIONS {
-        let session = Session::open(client, Duration::from_secs(60)).await;
-        sessions.push(session.unwrap());
+        handles.push(open(Baton::builder(client).ttl(Duration::from_secs(60))).await);
     }
     let random = Lock::new(SmallRng::seed_from_u64(25));
     let pick = |limit: usize| random.lock().random_range(0..limit);
@@ -97,11 +99,11 @@ async fn stress(server: &Server, client: &Client) {
         if tasks.len() >= TASKS {
             tasks.join_next().await.unwrap().unwrap();
         }
-        let session = sessions[pick(SESSIONS)].clone();
+        let baton = handles[pick(SESSIONS)].clone();
         let name = format!("storm/{}", pick(NAMES));
         let how = pick(6).try_into().unwrap();
         let [wait, hold] = [pick(8_000), pick(2_000)].map(|it| Duration::from_micros(it as u64));
-        tasks.spawn(attempt(session, name, how, wait, hold));
+        tasks.spawn(attempt(baton, name, how, wait, hold));
     }
     while let Some(done) = tasks.join_next().await {
         done.unwrap();
@@ -112,10 +114,10 @@ async fn stress(server: &Server, client: &Client) {
     let mut waiters = JoinSet::new();
     for name in 0..NAMES {
         let name = format!("storm/{name}");
-        guards.push(sessions[0].mutex(&*name).lock().await.unwrap());
-        for session in &sessions[1..] {
+        guards.push(handles[0].mutex(&*name).lock().await.unwrap());
+        for baton in &handles[1..] {
             let (enqueued, is_enqueued) = tokio::sync::oneshot::channel();
-            let lock = session.mutex(&*name).lock();
+            let lock = baton.mutex(&*name).lock();
             let lock = lock.on_enqueued(|_| enqueued.send(()).unwrap());
             waiters.spawn(lock.into_future());
             is_enqueued.await.unwrap();
@@ -129,7 +131,7 @@ async fn stress(server: &Server, client: &Client) {
     }
     // Reacquiring waits for the cleanup of the guards dropped above.
     for name in 0..NAMES {
-        let guard = sessions[0].mutex(format!("storm/{name}")).lock().await;
+        let guard = handles[0].mutex(format!("storm/{name}")).lock().await;
         guard.unwrap().release().await.unwrap();
     }
     assert_eq!(server.count("storm/").await, 0);

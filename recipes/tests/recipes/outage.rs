@@ -2,56 +2,58 @@
 
 use std::time::Duration;
 
-use baton_recipes::{Error, LossReason, Session, SessionManager};
+use baton_recipes::{Baton, Error, LossReason};
 use baton_test_cluster::grpc_proxy::Action;
 use baton_test_cluster::process::{Cluster, Member};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::support::{Server, baton, deletes, is_unavailable, on_both, spawn_waiter};
+use crate::support::{
+    Server, baton, deletes, handle, is_unavailable, on_both, single_session, spawn_waiter,
+};
 
 const SHORT: Duration = Duration::from_nanos(1);
 
 on_both! {
     async fn a_short_timeout_acquires_what_is_free(server: Server) {
-        let session = server.session().await;
-        session.mutex("m").lock().timeout(SHORT).run(async |_| ()).await.unwrap();
-        session.election("e").campaign("").priority(1).timeout(SHORT).run(async |_| ()).await.unwrap();
+        let baton = server.handle().await;
+        baton.mutex("m").lock().timeout(SHORT).with(async |_| Ok(())).await.unwrap();
+        baton.election("e").campaign("").priority(1).timeout(SHORT).with(async |_| Ok(())).await.unwrap();
     }
 
     async fn a_timeout_behind_a_holder_is_busy(server: Server) {
-        let _leader = server.session().await.election("e").campaign("").await.unwrap();
-        let election = server.session().await.election("e");
+        let _leader = server.handle().await.election("e").campaign("").await.unwrap();
+        let election = server.handle().await.election("e");
         for campaign in [election.campaign(""), election.campaign("").priority(1)] {
             let error = campaign.timeout(SHORT).await.unwrap_err();
-            assert!(matches!(error, Error::TimedOut(_)), "{error}");
+            assert!(matches!(error, Error::TimedOut { .. }), "{error}");
         }
     }
 
     async fn a_timeout_in_an_outage_is_not_busy(server: Server) {
-        let _guard = server.session().await.mutex("m").lock().await.unwrap();
-        let (proxy, session) = server.proxied_session(Duration::from_secs(600)).await;
-        let queued = spawn_waiter(session.mutex("m").lock().timeout(Duration::from_secs(1))).await;
+        let _guard = server.handle().await.mutex("m").lock().await.unwrap();
+        let (proxy, baton) = server.proxied_handle(Duration::from_secs(600)).await;
+        let queued = spawn_waiter(baton.mutex("m").lock().timeout(Duration::from_secs(1))).await;
         proxy.cut();
-        let (sessions, once) = (SessionManager::new(Session::builder(session.client())), session.run_once("t").unwrap().timeout(SHORT));
+        let (unopened, once) = (handle(baton.client()), baton.run_once("t").unwrap().timeout(SHORT));
         let errors = tokio::join!(
             async { queued.await.unwrap().unwrap_err() },
-            async { session.mutex("free").lock().timeout(SHORT).await.unwrap_err() },
-            async { once.run(async |_| Ok::<_, Error>("")).await.unwrap_err() },
-            async { sessions.session_by(Instant::now()).await.unwrap_err() },
+            async { baton.mutex("free").lock().timeout(SHORT).await.unwrap_err() },
+            async { once.run(async |_| Ok("")).await.unwrap_err() },
+            async { unopened.mutex("free").lock().deadline(Instant::now()).await.unwrap_err() },
         );
         assert!(<[Error; 4]>::from(errors.clone()).iter().all(is_unavailable), "{errors:?}");
     }
 
     async fn a_revival_outlasts_request_timeouts(server: Server) {
-        let queue = server.session().await.queue("q").unwrap();
+        let queue = server.handle().await.queue("q").unwrap();
         queue.push("job").await.unwrap();
         let job = queue.pop().await.unwrap();
         let id = job.id().clone();
         job.bury("failed").await.unwrap();
         let timeout = Duration::from_millis(100);
-        let (proxy, session) = server.session_with_request_timeout(timeout).await;
-        let queue = session.queue("q").unwrap();
+        let (proxy, baton) = server.handle_with_request_timeout(timeout).await;
+        let queue = baton.queue("q").unwrap();
         proxy.cut();
         let mut revival = Box::pin(queue.revive([&id]));
         tokio::time::timeout(timeout * 5, &mut revival).await.unwrap_err();
@@ -60,13 +62,14 @@ on_both! {
     }
 
     async fn a_lost_session_releases_each_hold_when_its_work_has_stopped(server: Server) {
-        let (proxy, _sessions, session) = server.session_for_outage(Duration::ZERO).await;
-        let running = session.mutex("running").lock().await.unwrap();
-        let waiter = spawn_waiter(session.mutex("running").lock()).await;
-        let stopped = session.mutex("stopped").lock().await.unwrap();
+        let (proxy, baton, _) = server.handle_for_outage(Duration::ZERO).await;
+        let running = baton.mutex("running").lock().await.unwrap();
+        let waiter = spawn_waiter(baton.mutex("running").lock()).await;
+        let stopped = baton.mutex("stopped").lock().await.unwrap();
         proxy.cut();
         assert_eq!(stopped.lost().await, LossReason::DeadlinePassed);
-        waiter.await.unwrap().unwrap_err();
+        // The waiter would join again with the next session.
+        waiter.abort();
         stopped.release().await.unwrap_err();
         proxy.heal();
         server.wait_for_count("stopped/", 0).await;
@@ -75,7 +78,7 @@ on_both! {
     }
 
     async fn a_lost_session_is_revoked_although_its_handles_exist(server: Server) {
-        let (proxy, _sessions, session) = server.session_for_outage(Duration::ZERO).await;
+        let (proxy, _baton, session) = server.handle_for_outage(Duration::ZERO).await;
         server.client.put(baton_client::Put::new("k", "").lease(session.id().lease())).await.unwrap();
         proxy.cut();
         session.lost().await;
@@ -84,8 +87,8 @@ on_both! {
     }
 
     async fn a_try_waits_for_the_release_by_an_earlier_session(server: Server) {
-        let (proxy, sessions, session) = server.session_for_outage(Duration::ZERO).await;
-        let guard = session.mutex("m").lock().await.unwrap();
+        let (proxy, baton, _) = server.handle_for_outage(Duration::ZERO).await;
+        let guard = baton.mutex("m").lock().await.unwrap();
         proxy.cut();
         guard.lost().await;
         let (open, gate) = watch::channel(false);
@@ -94,7 +97,7 @@ on_both! {
         });
         drop(guard);
         proxy.heal();
-        let mutex = sessions.session().await.unwrap().mutex("m");
+        let mutex = baton.mutex("m");
         let error = mutex.lock().timeout(SHORT).await.unwrap_err();
         assert!(is_unavailable(&error), "{error}");
         open.send_replace(true);
@@ -114,9 +117,8 @@ async fn a_renewal_by_another_incarnation_ends_the_session() {
     let mut cluster = Cluster::start(&baton(), 1).await.unwrap();
     let member = &mut cluster.members[0];
     let client = baton_client::Client::new([member.url()]).unwrap();
-    let session = Session::open(&client, Duration::from_secs(20))
-        .await
-        .unwrap();
+    let (_baton, session) =
+        single_session(Baton::builder(&client).ttl(Duration::from_secs(20))).await;
     force_unchanged(member);
     assert_eq!(session.lost().await, LossReason::DeadlinePassed);
 }
@@ -126,8 +128,8 @@ async fn a_restored_copy_of_its_own_hold_does_not_refuse_a_client() {
     let mut cluster = Cluster::start(&baton(), 1).await.unwrap();
     let member = &mut cluster.members[0];
     let client = baton_client::Client::new([member.url()]).unwrap();
-    let sessions = SessionManager::new(Session::builder(&client).ttl(Duration::from_secs(20)));
-    let mutex = sessions.mutex("m");
+    let baton = Baton::builder(&client).ttl(Duration::from_secs(20)).build();
+    let mutex = baton.mutex("m");
     let guard = mutex.lock().await.unwrap();
     force_unchanged(member);
     guard.lost().await;

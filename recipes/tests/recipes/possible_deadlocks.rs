@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use baton_client::v1::problem::Kind;
-use baton_recipes::Session;
+use baton_recipes::Baton;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use tokio::task::JoinSet;
@@ -20,14 +20,14 @@ async fn possible_deadlocks(server: &Server) -> Vec<String> {
 }
 
 /// Acquires a random subset of the resources in one order, again and again.
-async fn work(session: Session, seed: u64) {
+async fn work(baton: Baton, seed: u64) {
     let mut rng = SmallRng::seed_from_u64(seed);
-    let (lock, permits) = (session.rw_lock("rw"), session.semaphore("s", 2).unwrap());
+    let (lock, permits) = (baton.rw_lock("rw"), baton.semaphore("s", 2).unwrap());
     loop {
         let mut guards: Vec<Box<dyn Send>> = Vec::new();
         for name in ["a", "b", "c"] {
             if rng.random_bool(0.4) {
-                guards.push(Box::new(session.mutex(name).lock().await.unwrap()));
+                guards.push(Box::new(baton.mutex(name).lock().await.unwrap()));
             }
         }
         match rng.random_range(0..4) {
@@ -44,18 +44,18 @@ async fn work(session: Session, seed: u64) {
 #[ignore = "real time"]
 async fn a_real_cycle_is_a_possible_deadlock_and_busy_tasks_that_share_sessions_are_not() {
     let server = Server::of(&baton(), 1).await;
-    let mut sessions = Vec::new();
+    let mut handles = Vec::new();
     for _ in 0..4 {
-        sessions.push(server.long_session().await);
+        handles.push(server.long_handle().await);
     }
     // So many tasks that their waits outlast the threshold, and so do the holds of waiting tasks.
     let mut tasks = JoinSet::new();
-    for (seed, session) in (0..160).zip(sessions.iter().cycle()) {
-        tasks.spawn(work(session.clone(), seed));
+    for (seed, baton) in (0..160).zip(handles.iter().cycle()) {
+        tasks.spawn(work(baton.clone(), seed));
     }
     // Lets the workload's waits become older than those of the real cycle, which ends the test.
     sleep(Duration::from_secs(5)).await;
-    let (first, second) = (server.long_session().await, server.long_session().await);
+    let (first, second) = (server.long_handle().await, server.long_handle().await);
     let _held = (
         first.mutex("p").lock().await.unwrap(),
         second.mutex("q").lock().await.unwrap(),

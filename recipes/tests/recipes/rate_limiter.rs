@@ -6,10 +6,12 @@ use baton_client::{Client, Get};
 use baton_recipes::{Error, RateLimiter};
 use tokio::time::Instant;
 
-use crate::support::{Server, on_both};
+use crate::support::{Server, handle, on_both};
 
 fn limiter(client: &Client) -> RateLimiter {
-    let limiter = RateLimiter::new(client, "sms", 50, Duration::from_secs(1)).unwrap();
+    let limiter = handle(client)
+        .rate_limiter("sms", 50, Duration::from_secs(1))
+        .unwrap();
     limiter.burst(1)
 }
 
@@ -22,12 +24,12 @@ async fn stored(client: &Client) -> (Vec<u8>, i64) {
 
 on_both! {
     async fn a_caller_that_gives_up_reserves_nothing(server: Server) {
-        let limiter = RateLimiter::new(&server.client, "sms", 1, Duration::from_secs(3600)).unwrap();
+        let limiter = handle(&server.client).rate_limiter("sms", 1, Duration::from_secs(3600)).unwrap();
         limiter.acquire().await.unwrap();
         let before = stored(&server.client).await;
         for timeout in [Duration::ZERO, Duration::from_secs(3000)] {
             let refused = limiter.acquire_timeout(1, timeout).await;
-            assert!(matches!(refused, Err(Error::TimedOut(_))), "{refused:?}");
+            assert!(matches!(refused, Err(Error::TimedOut { .. })), "{refused:?}");
         }
         tokio::select! {
             biased;
@@ -40,7 +42,7 @@ on_both! {
 
     async fn dropping_the_future_refunds_its_reservation(server: Server) {
         // One of eleven permits is left, and the next is valid in nine seconds.
-        let limiter = RateLimiter::new(&server.client, "sms", 11, Duration::from_secs(99)).unwrap();
+        let limiter = handle(&server.client).rate_limiter("sms", 11, Duration::from_secs(99)).unwrap();
         limiter.acquire_many(10).await.unwrap();
         let (before, _) = stored(&server.client).await;
         tokio::select! {
@@ -68,7 +70,7 @@ on_both! {
     }
 
     async fn try_acquire_fails_once_the_burst_is_used(server: Server) {
-        let limiter = RateLimiter::new(&server.client, "sms", 2, Duration::from_secs(3600)).unwrap();
+        let limiter = handle(&server.client).rate_limiter("sms", 2, Duration::from_secs(3600)).unwrap();
         assert!(limiter.try_acquire().await.unwrap());
         assert!(limiter.try_acquire().await.unwrap());
         assert!(!limiter.try_acquire().await.unwrap());

@@ -3,20 +3,20 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use baton_recipes::Session;
+use baton_recipes::Baton;
 
-use crate::support::{Server, on_both, spawn_waiter};
+use crate::support::{Server, on_both, open, spawn_waiter};
 
 on_both! {
     async fn one_session_can_hold_several_read_guards(server: Server) {
-        let lock = server.session().await.rw_lock("l");
+        let lock = server.handle().await.rw_lock("l");
         let _guards = (lock.read().await.unwrap(), lock.read().await.unwrap());
         assert!(lock.try_write().await.unwrap().is_none());
         assert_eq!(lock.inspect().await.unwrap().holders().count(), 2);
     }
 
     async fn a_downgrade_admits_readers_but_no_writer(server: Server) {
-        let (a, b) = (server.session().await, server.session().await);
+        let (a, b) = (server.handle().await, server.handle().await);
         let writer = a.rw_lock("l").write().await.unwrap();
         let reader = spawn_waiter(b.rw_lock("l").read()).await;
         let next = spawn_waiter(b.rw_lock("l").write()).await;
@@ -36,7 +36,7 @@ on_both! {
     }
 
     async fn an_upgrade_requires_no_other_holder_or_waiter(server: Server) {
-        let (a, b) = (server.session().await, server.session().await);
+        let (a, b) = (server.handle().await, server.handle().await);
         let lock = a.rw_lock("l");
         let (reader, other) = (lock.read().await.unwrap(), b.rw_lock("l").read().await.unwrap());
         let reader = reader.try_upgrade().await.unwrap().unwrap_err();
@@ -61,8 +61,8 @@ on_both! {
 
     async fn a_reader_is_woken_by_the_last_writer_before_it_and_no_other(server: Server) {
         let (proxy, client) = server.proxy().await;
-        let (a, b) = (server.session().await, server.session().await);
-        let c = Session::open(&client, Duration::from_secs(600)).await.unwrap();
+        let (a, b) = (server.handle().await, server.handle().await);
+        let c = open(Baton::builder(&client).ttl(Duration::from_secs(600))).await;
         let first = a.rw_lock("l").write().await.unwrap();
         let second = spawn_waiter(b.rw_lock("l").write()).await;
         let reader = spawn_waiter(c.rw_lock("l").read()).await;

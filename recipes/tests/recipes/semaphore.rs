@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use baton_recipes::{Error, Permit, Semaphore, Session};
+use baton_recipes::{Baton, Error, Permit, Semaphore};
 
-use crate::support::{Server, on_both, spawn_waiter};
+use crate::support::{Server, on_both, open, spawn_waiter};
 
 const WAIT_QUEUE: &str = "baton.recipes/semaphore/s/line/";
 
-fn semaphore(session: &Session, limit: u32) -> Semaphore {
-    session.semaphore("s", limit).unwrap()
+fn semaphore(baton: &Baton, limit: u32) -> Semaphore {
+    baton.semaphore("s", limit).unwrap()
 }
 
 async fn slots(permit: &Permit) -> Vec<u32> {
@@ -20,7 +20,7 @@ async fn slots(permit: &Permit) -> Vec<u32> {
 
 on_both! {
     async fn only_an_idle_semaphore_is_deleted(server: Server) {
-        let semaphore = semaphore(&server.session().await, 2);
+        let semaphore = semaphore(&server.handle().await, 2);
         let permit = semaphore.acquire().await.unwrap();
         assert!(matches!(semaphore.delete().await, Err(Error::SemaphoreInUse { .. })));
         permit.release().await.unwrap();
@@ -30,13 +30,13 @@ on_both! {
     }
 
     async fn two_requests_for_all_permits_do_not_deadlock(server: Server) {
-        let (a, b) = (server.session().await, server.session().await);
+        let (a, b) = (server.handle().await, server.handle().await);
         let inside = Arc::new(AtomicUsize::new(0));
-        let tasks = [a, b].map(|session| {
+        let tasks = [a, b].map(|baton| {
             let inside = inside.clone();
             tokio::spawn(async move {
                 for _ in 0..10 {
-                    let permits = semaphore(&session, 2).acquire_many(2).await.unwrap();
+                    let permits = semaphore(&baton, 2).acquire_many(2).await.unwrap();
                     assert_eq!(inside.fetch_add(2, Ordering::SeqCst), 0);
                     inside.fetch_sub(2, Ordering::SeqCst);
                     permits.release().await.unwrap();
@@ -49,7 +49,7 @@ on_both! {
     }
 
     async fn slots_are_below_the_limit_and_exclusive(server: Server) {
-        let (a, b) = (server.session().await, server.session().await);
+        let (a, b) = (server.handle().await, server.handle().await);
         let first = semaphore(&a, 4).acquire().await.unwrap();
         let pair = semaphore(&b, 4).acquire_many(2).await.unwrap();
         let last = semaphore(&b, 4).acquire().await.unwrap();
@@ -69,8 +69,8 @@ on_both! {
 
     async fn a_release_wakes_only_the_first_waiter(server: Server) {
         let (proxy, client) = server.proxy().await;
-        let (a, b) = (server.session().await, server.session().await);
-        let c = Session::open(&client, Duration::from_secs(600)).await.unwrap();
+        let (a, b) = (server.handle().await, server.handle().await);
+        let c = open(Baton::builder(&client).ttl(Duration::from_secs(600))).await;
         let first = semaphore(&a, 2).acquire().await.unwrap();
         let _other = semaphore(&a, 2).acquire().await.unwrap();
         let second = spawn_waiter(semaphore(&b, 2).acquire_many(2)).await;
@@ -85,9 +85,9 @@ on_both! {
 
     async fn concurrent_tries_get_every_free_permit_with_few_transactions(server: Server) {
         const TRIES: usize = 40;
-        let (proxy, session) = server.proxied_session(Duration::from_secs(600)).await;
+        let (proxy, baton) = server.proxied_handle(Duration::from_secs(600)).await;
         let transactions = proxy.count(|path, _| path.ends_with("/Txn"));
-        let semaphore = semaphore(&session, 30);
+        let semaphore = semaphore(&baton, 30);
         let tries = (0..TRIES).map(|_| async { semaphore.try_acquire().await.unwrap() });
         let permits = futures_util::future::join_all(tries).await;
         assert_eq!(permits.iter().flatten().count(), 30);
@@ -97,13 +97,13 @@ on_both! {
     }
 
     async fn invalid_semaphore_arguments_are_rejected(server: Server) {
-        let session = server.session().await;
+        let baton = server.handle().await;
         for (name, limit) in [("", 1), ("a/b", 1), ("a", 0)] {
-            let error = session.semaphore(name, limit).unwrap_err();
+            let error = baton.semaphore(name, limit).unwrap_err();
             assert!(matches!(error, Error::Invalid(_)), "{error}");
         }
-        assert!(matches!(semaphore(&session, 1).acquire_many(0).await, Err(Error::Invalid(_))));
-        let error = semaphore(&session, 1).try_acquire_many(2).await.unwrap_err();
+        assert!(matches!(semaphore(&baton, 1).acquire_many(0).await, Err(Error::Invalid(_))));
+        let error = semaphore(&baton, 1).try_acquire_many(2).await.unwrap_err();
         assert!(error.to_string().contains("the semaphore's limit is 1"), "{error}");
         assert_eq!(server.count(WAIT_QUEUE).await, 0);
     }

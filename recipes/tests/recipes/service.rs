@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use baton_client::pb::kv_client::KvClient;
 use baton_client::{Client, Get};
-use baton_recipes::{Group, Instance, Instances, Listing, MemberEvent, Service, Status};
+use baton_recipes::{Instance, Instances, Listing, MemberEvent, Service, Status};
 use baton_test_cluster::grpc_proxy::{Action, Proxy};
 
-use crate::support::{Server, on_both, wait_for_warning};
+use crate::support::{Server, handle, on_both, wait_for_warning};
 
 fn service(client: &Client) -> Service {
-    Service::new(client, "services/kv").unwrap()
+    handle(client).service("services/kv").unwrap()
 }
 
 /// Waits until these are the instances, by id.
@@ -140,7 +140,7 @@ on_both! {
     }
 
     async fn a_group_reports_joins_updates_and_departures(server: Server) {
-        let group = Group::new(&server.client, "g").unwrap();
+        let group = handle(&server.client).group("g").unwrap();
         let mut members = group.members().await.unwrap();
         assert_eq!(members.next().await, []);
         let ann = group.join("ann", "1").await.unwrap();

@@ -4,12 +4,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use baton_client::{Client, Options, Put};
-use baton_recipes::{Error, LossReason, Session, SessionId, SessionState};
+use baton_recipes::{Baton, BatonBuilder, Error, LossReason, Session, SessionId, SessionState};
 use baton_test_cluster::grpc_proxy::Action;
 use baton_test_cluster::proxy::Mode;
 use tokio::sync::watch;
 
-use crate::support::{Server, on_both, puts};
+use crate::support::{
+    Server, assert_lost, handle, on_both, open, puts, session_of, single_session,
+};
 
 /// TTL for tests that wait for a renewal or an expiry.
 const TTL: Duration = Duration::from_secs(3);
@@ -22,24 +24,22 @@ async fn bound_key(client: &Client, key: &str, session: &Session) {
 }
 
 on_both! {
-    async fn a_closed_session_leaves_nothing(server: Server) {
-        let session = server.session().await;
-        let guard = session.mutex("m").lock().await.unwrap();
+    async fn a_shutdown_ends_the_session_and_leaves_nothing(server: Server) {
+        let baton = server.handle().await;
+        let session = session_of(&baton).await;
+        drop(baton.mutex("m").lock().await.unwrap());
         bound_key(&server.client, "k", &session).await;
-        let lost = session.lost();
-        session.close().await.unwrap();
+        baton.shutdown().await.unwrap();
         assert_eq!(server.count("k").await + server.count("m/").await, 0);
-        assert_eq!(lost.await, LossReason::Closed);
-        assert!(!guard.is_held());
-        assert_eq!(guard.lost().await, LossReason::Closed);
-        assert!(matches!(guard.release().await, Err(Error::Lost(LossReason::Closed))));
+        assert_eq!(session.lost().await, LossReason::Closed);
+        assert_lost(baton.mutex("m").lock().await, LossReason::Closed);
     }
 
     async fn dropping_the_last_handle_revokes_the_lease(server: Server) {
-        let session = server.long_session().await;
-        bound_key(&server.client, "k", &session).await;
-        let guard = session.mutex("m").lock().await.unwrap();
-        drop(session);
+        let baton = server.long_handle().await;
+        bound_key(&server.client, "k", &session_of(&baton).await).await;
+        let guard = baton.mutex("m").lock().await.unwrap();
+        drop(baton);
         assert!(guard.is_held());
         drop(guard);
         server.wait_for_count("k", 0).await;
@@ -47,7 +47,7 @@ on_both! {
     }
 
     async fn renewals_never_stop_while_the_session_lives(server: Server) {
-        let session = Session::open(&server.client, TTL).await.unwrap();
+        let (_baton, session) = single_session(Baton::builder(&server.client).ttl(TTL)).await;
         bound_key(&server.client, "k", &session).await;
         let mut state = session.state();
         let deadline = |state: SessionState| match state {
@@ -63,25 +63,23 @@ on_both! {
     }
 
     async fn a_detached_session_is_resumed_with_its_locks(server: Server) {
-        let mut session = Session::builder(&server.client).ttl(LONG_TTL).label("a").open().await.unwrap();
-        let mut guard = session.mutex("m").lock().await.unwrap();
+        let builder = Baton::builder(&server.client).ttl(LONG_TTL).label("a");
+        let mut guard = builder.build().mutex("m").lock().await.unwrap();
         let token = guard.token();
         for _ in 0..20 {
-            let lost = guard.lost();
-            let id = session.detach();
+            let (lost, id) = (guard.lost(), guard.session().detach());
             drop(guard);
             assert!(matches!(lost.await, LossReason::Detached | LossReason::Released));
             server.client.put(Put::new("other", "")).await.unwrap();
-            session = Session::builder(&server.client).resume(id).await.unwrap();
-            assert_eq!(session.label(), "a");
-            guard = session.mutex("m").lock().await.unwrap();
-            assert_eq!(guard.token(), token);
+            let baton = Baton::builder(&server.client).resume(id).await.unwrap();
+            guard = baton.mutex("m").lock().await.unwrap();
+            assert_eq!((guard.token(), guard.session().label()), (token, "a"));
         }
     }
 
     async fn a_detached_session_expires(server: Server) {
-        let session = Session::open(&server.client, TTL).await.unwrap();
-        let _guard = session.mutex("m").lock().await.unwrap();
+        let (baton, session) = single_session(Baton::builder(&server.client).ttl(TTL)).await;
+        let _guard = baton.mutex("m").lock().await.unwrap();
         session.detach();
         server.wait_for_count("m/", 0).await;
     }
@@ -91,7 +89,7 @@ on_both! {
         const MARGIN: Duration = Duration::from_secs(100);
         let (proxy, client) = server.proxy().await;
         proxy.always(Action::Delay(DELAY), |path, _| path.ends_with("/LeaseGrant"));
-        let session = Session::builder(&client).ttl(LONG_TTL).margin(MARGIN).open().await.unwrap();
+        let (_baton, session) = single_session(Baton::builder(&client).ttl(LONG_TTL).margin(MARGIN)).await;
         // The server's TTL was already running while the response was delayed.
         let remaining = session.remaining();
         assert!(session.is_alive() && remaining + DELAY + MARGIN <= LONG_TTL, "{remaining:?}");
@@ -109,22 +107,21 @@ on_both! {
             };
             if seen.swap(true, Ordering::Relaxed) { Action::Pass } else { Action::DropResponse }
         });
-        let session = Session::builder(&client).label("a").open().await.unwrap();
-        session.mutex("m").lock().await.unwrap().release().await.unwrap();
+        let baton = open(Baton::builder(&client).label("a")).await;
+        baton.mutex("m").lock().await.unwrap().release().await.unwrap();
     }
 
     async fn a_revoked_lease_is_noticed_at_the_next_renewal(server: Server) {
-        let session = Session::open(&server.client, TTL).await.unwrap();
+        let (baton, session) = single_session(Baton::builder(&server.client).ttl(TTL)).await;
         server.revoke(&session).await;
         assert_eq!(session.lost().await, LossReason::Revoked);
         assert!(!session.is_alive());
-        let error = session.mutex("m").lock().await.unwrap_err();
-        assert!(matches!(error, Error::Lost(LossReason::Revoked)), "{error}");
+        assert_lost(baton.mutex("m").lock().await, LossReason::Revoked);
     }
 
     async fn a_session_in_jeopardy_recovers_when_a_renewal_succeeds(server: Server) {
         let (proxy, client) = server.proxy().await;
-        let session = Session::open(&client, Duration::from_secs(10)).await.unwrap();
+        let (_baton, session) = single_session(Baton::builder(&client).ttl(Duration::from_secs(10))).await;
         // A gate, unlike a cut connection, leaves the client no reconnect backoff to wait out before the deadline.
         let (open, gate) = watch::channel(false);
         proxy.rule(move |_, _| Action::After(gate.clone()));
@@ -139,8 +136,8 @@ on_both! {
         let proxy = server.cluster.members[0].proxy();
         let options = Options { attempt_timeout: LONG_TTL, request_timeout: LONG_TTL, ..Options::default() };
         let client = Client::with_options([proxy.url()], options).unwrap();
-        let session = Session::open(&client, Duration::from_secs(5)).await.unwrap();
-        let guard = session.mutex("m").lock().await.unwrap();
+        let (baton, session) = single_session(Baton::builder(&client).ttl(Duration::from_secs(5))).await;
+        let guard = baton.mutex("m").lock().await.unwrap();
         proxy.set_existing(Mode::Stall);
         guard.release().await.unwrap();
         assert!(session.is_alive());
@@ -157,9 +154,9 @@ on_both! {
             }
             if path.ends_with("/LeaseKeepAlive") { Action::After(closed.clone()) } else { Action::Pass }
         });
-        let session = Session::builder(&client).ttl(LEASE).margin(LEASE / 2).open().await.unwrap();
-        let guard = session.mutex("m").lock().await.unwrap();
-        drop(session);
+        let baton = open(Baton::builder(&client).ttl(LEASE).margin(LEASE / 2)).await;
+        let guard = baton.mutex("m").lock().await.unwrap();
+        drop(baton);
         assert_eq!(guard.lost().await, LossReason::DeadlinePassed);
         // The lease expires half a TTL after the deadline.
         server.wait_for_count("m/", 0).await;
@@ -169,26 +166,26 @@ on_both! {
     }
 
     async fn the_process_label_has_the_pid(server: Server) {
-        let session = Session::builder(&server.client).label(Session::process_label()).open().await.unwrap();
-        let _guard = session.mutex("m").lock().await.unwrap();
-        let label = session.mutex("m").inspect().await.unwrap().holder.unwrap().label;
+        let baton = open(Baton::builder(&server.client).label(BatonBuilder::process_label())).await;
+        let _guard = baton.mutex("m").lock().await.unwrap();
+        let label = baton.mutex("m").inspect().await.unwrap().holder.unwrap().label;
         assert!(label.contains('@') && label.ends_with(&format!(" pid {}", std::process::id())), "{label}");
     }
 
     async fn an_unknown_session_cannot_be_resumed(server: Server) {
         let id = SessionId::from_lease(0x1234);
-        let error = Session::builder(&server.client).resume(id).await.unwrap_err();
+        let error = Baton::builder(&server.client).resume(id).await.unwrap_err();
         assert!(error.to_string().contains("session 1234 not found"), "{error}");
         assert!(error.to_string().contains("open a new session"), "{error}");
     }
 
     async fn invalid_ttls_and_margins_are_rejected(server: Server) {
         let refused = async |ttl: Duration, margin: Option<Duration>| {
-            let mut builder = Session::builder(&server.client).ttl(ttl);
+            let mut builder = Baton::builder(&server.client).ttl(ttl);
             if let Some(margin) = margin {
                 builder = builder.margin(margin);
             }
-            match builder.open().await.unwrap_err() {
+            match builder.build().session().await.unwrap_err() {
                 Error::Invalid(why) => why,
                 other => panic!("{other:?}"),
             }
@@ -201,7 +198,8 @@ on_both! {
     }
 
     async fn resuming_cancels_the_previous_owners_delayed_create(server: Server) {
-        let (proxy, session) = server.proxied_session(Duration::from_secs(10)).await;
+        let (proxy, client) = server.proxy().await;
+        let (baton, session) = single_session(Baton::builder(&client)).await;
         let (sent, mut is_sent) = watch::channel(false);
         proxy.rule(move |path, message| {
             if !puts(path, message, "m/") {
@@ -210,23 +208,22 @@ on_both! {
             sent.send_replace(true);
             Action::Withhold
         });
-        let lock = tokio::spawn(session.mutex("m").lock().into_future());
+        let lock = tokio::spawn(baton.mutex("m").lock().into_future());
         is_sent.wait_for(|is_sent| *is_sent).await.unwrap();
         let id = session.detach();
         lock.await.unwrap().unwrap_err();
-        let session = Session::builder(&server.client).resume(id).await.unwrap();
+        let resumed = Baton::builder(&server.client).resume(id).await.unwrap();
         assert!(proxy.deliver().await > 0);
         assert_eq!(server.count("m/").await, 0);
-        assert!(session.is_alive());
+        assert!(session_of(&resumed).await.is_alive());
     }
 
-    async fn a_session_whose_runtime_is_gone_is_lost(server: Server) {
-        let runtime = tokio::runtime::Runtime::new().unwrap();
-        let client = Client::new(server.cluster.urls()).unwrap();
-        let session = runtime.spawn(async move { Session::open(&client, LONG_TTL).await });
-        let session = session.await.unwrap().unwrap();
-        runtime.shutdown_background();
-        assert_eq!(session.lost().await, LossReason::Closed);
-        assert!(!session.is_alive());
+    async fn health_opens_a_session_and_fails_after_a_shutdown(server: Server) {
+        let baton = handle(&server.client);
+        assert_eq!(server.client.leases().await.unwrap().leases, []);
+        baton.health().await.unwrap();
+        assert_eq!(server.client.leases().await.unwrap().leases.len(), 1);
+        baton.shutdown().await.unwrap();
+        assert_lost(baton.health().await, LossReason::Closed);
     }
 }

@@ -1,13 +1,11 @@
 //! Shard groups: workers, handoffs, losses, management and routing.
 
-use std::convert::Infallible;
-use std::future::pending;
 use std::time::Duration;
 
 use baton_client::{Client, Code, Delete, Put, Txn};
 use baton_recipes::{
-    Error, LossReason, Session, Shard, ShardConfig, ShardGroup, ShardOwner, ShardRouter,
-    ShardWorker, shard_of,
+    Baton, Error, LossReason, Shard, ShardConfig, ShardGroup, ShardOwner, ShardRouter, ShardWorker,
+    shard_of,
 };
 use baton_recipes_core::shards::{Keys, WORKERS_MAX};
 use baton_test_cluster::grpc_proxy::Action;
@@ -15,7 +13,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
 use crate::server_pool::run_test;
-use crate::support::{Server, baton, etcd, wait_for_warning};
+use crate::support::{Server, baton, etcd, handle, wait_for_warning};
 
 /// A timeout or a delay that no test reaches.
 const NEVER: Duration = Duration::from_secs(3600);
@@ -36,23 +34,21 @@ struct Handling {
 impl Running {
     fn start(worker: ShardWorker, is_cooperative: bool) -> Self {
         let (sender, started) = mpsc::unbounded_channel();
-        let handler = move |shard: Shard| {
+        let handler = async move |shard: Shard| {
             let (finish, finished) = oneshot::channel();
             let handling = Handling {
                 shard: shard.clone(),
                 finish,
             };
             let _ = sender.send(handling);
-            async move {
-                tokio::select! {
-                    _ = finished => {}
-                    () = shard.stopping(), if is_cooperative => {}
-                }
-                Ok::<_, Infallible>(())
+            tokio::select! {
+                _ = finished => {}
+                () = shard.stopping(), if is_cooperative => {}
             }
+            Ok(())
         };
         let (shutdown, signal) = oneshot::channel();
-        let task = tokio::spawn(worker.run(handler, async { _ = signal.await }));
+        let task = tokio::spawn(worker.until(async { _ = signal.await }).work(handler));
         Self {
             started,
             shutdown,
@@ -79,16 +75,15 @@ impl Running {
 }
 
 async fn group(server: &Server, config: ShardConfig) -> ShardGroup {
-    let group = ShardGroup::new(&server.client, "g").unwrap();
+    let group = handle(&server.client).shard_group("g").unwrap();
     assert!(group.create(config).await.unwrap());
     group
 }
 
 /// Returns a worker with a TTL that is short, but that a busy machine can still renew.
 fn short_lived(client: &Client, id: &str) -> ShardWorker {
-    let session = Session::builder(client).ttl(Duration::from_secs(4));
-    let group = ShardGroup::new(client, "g").unwrap();
-    group.worker().id(id).session(session)
+    let baton = Baton::builder(client).ttl(Duration::from_secs(4)).build();
+    baton.shard_group("g").unwrap().worker().id(id)
 }
 
 /// Waits until the workers own these numbers of shards, and no other shard has an owner. Returns the owners.
@@ -113,8 +108,7 @@ fn code(error: &Error) -> Option<Code> {
 }
 
 async fn failure(worker: ShardWorker) -> Error {
-    let handler = async |_| Ok::<_, Infallible>(());
-    worker.run(handler, pending()).await.unwrap_err()
+    worker.work(async |_| Ok(())).await.unwrap_err()
 }
 
 #[test]
@@ -142,7 +136,7 @@ fn the_next_owner_starts_after_the_handoff_with_a_greater_token() {
 #[test]
 fn a_shutdown_hands_off_every_shard_and_leaves_nothing_behind() {
     run_test(baton(), async |server| {
-        let group = ShardGroup::new(&server.client, "g").unwrap();
+        let group = handle(&server.client).shard_group("g").unwrap();
         let mut worker = Running::manual(group.worker().create(ShardConfig::count(2)));
         let handlers = [worker.next().await, worker.next().await];
         let stopped = tokio::spawn(worker.stop());
@@ -157,11 +151,29 @@ fn a_shutdown_hands_off_every_shard_and_leaves_nothing_behind() {
 }
 
 #[test]
+fn the_shutdown_of_the_handle_waits_for_its_shard_workers() {
+    run_test(baton(), async |server| {
+        let baton = handle(&server.client);
+        let group = baton.shard_group("g").unwrap();
+        let mut worker = Running::manual(group.worker().create(ShardConfig::count(1)));
+        let handling = worker.next().await;
+        let shutdown = tokio::spawn(async move { baton.shutdown().await });
+        handling.shard.stopping().await;
+        handling.shard.put("checkpoint", "1").await.unwrap();
+        assert!(!shutdown.is_finished());
+        drop(handling);
+        shutdown.await.unwrap().unwrap();
+        assert_eq!(server.count("baton.recipes/shards/g/owners/").await, 0);
+        worker.task.await.unwrap().unwrap();
+    });
+}
+
+#[test]
 fn dropping_the_future_shuts_the_worker_down() {
     run_test(baton(), async |server| {
-        let group = group(&server, ShardConfig::count(1)).await;
-        let session = Session::builder(&server.client).ttl(NEVER);
-        let mut worker = Running::cooperative(group.worker().session(session));
+        group(&server, ShardConfig::count(1)).await;
+        let baton = Baton::builder(&server.client).ttl(NEVER).build();
+        let mut worker = Running::cooperative(baton.shard_group("g").unwrap().worker());
         let _handling = worker.next().await;
         worker.task.abort();
         let prefix = "baton.recipes/shards/g/owners/";
@@ -228,7 +240,7 @@ fn a_handler_that_ignores_the_handoff_is_dropped_after_the_drain_timeout() {
         handling.finish.closed().await;
         assert_eq!(handling.shard.lost().await, LossReason::ShardRevoked);
         let write = handling.shard.put("k", "v").await;
-        assert!(matches!(write, Err(Error::Lost(_))), "{write:?}");
+        assert!(matches!(write, Err(Error::Lost { .. })), "{write:?}");
     });
 }
 
@@ -281,7 +293,7 @@ fn a_worker_that_is_cut_off_loses_its_shard_before_the_next_owner_starts() {
         let mut b = Running::manual(group.worker().id("b"));
         proxy.cut();
         b.next().await;
-        assert!(matches!(old.shard.check(), Err(Error::Lost(_))));
+        assert!(matches!(old.shard.check(), Err(Error::Lost { .. })));
     });
 }
 
@@ -322,7 +334,7 @@ fn a_join_with_an_unknown_outcome_cannot_take_effect_later() {
         let group = group(&server, ShardConfig::count(1)).await;
         let (proxy, client) = server.proxy().await;
         proxy.once(Action::Withhold, |path, _| path.ends_with("/Put"));
-        let worker = ShardGroup::new(&client, "g").unwrap().worker();
+        let worker = handle(&client).shard_group("g").unwrap().worker();
         let mut worker = Running::cooperative(worker.id("a"));
         let handling = worker.next().await;
         assert_eq!(proxy.deliver().await, 1);
@@ -349,14 +361,12 @@ fn a_handler_that_fails_or_panics_is_restarted_with_a_new_token() {
     run_test(baton(), async |server| {
         let group = group(&server, ShardConfig::names(["fails", "panics"])).await;
         let (sender, mut started) = mpsc::unbounded_channel();
-        let handler = move |shard: Shard| {
+        let handler = async move |shard: Shard| {
             let _ = sender.send((shard.id().to_owned(), shard.token()));
-            async move {
-                assert_eq!(shard.id(), "fails", "this panic is expected");
-                Err("out of ink")
-            }
+            assert_eq!(shard.id(), "fails", "this panic is expected");
+            anyhow::bail!("out of ink")
         };
-        tokio::spawn(group.worker().run(handler, pending()));
+        tokio::spawn(group.worker().work(handler));
         let mut runs = std::collections::BTreeSet::new();
         for name in ["fails", "panics"] {
             while runs.iter().filter(|(id, _)| id == name).count() < 2 {
@@ -402,7 +412,7 @@ fn a_router_catches_up_after_a_disconnect() {
     run_test(baton(), async |server| {
         let group = group(&server, ShardConfig::count(3)).await;
         let (proxy, client) = server.proxy().await;
-        let proxied = ShardGroup::new(&client, "g").unwrap();
+        let proxied = handle(&client).shard_group("g").unwrap();
         let mut router = proxied.watch().await.unwrap();
         let a = Running::cooperative(group.worker().id("a"));
         settled(&mut router, &[("a", 3)]).await;
@@ -435,7 +445,7 @@ fn configure_changes_only_the_given_settings_and_create_changes_none() {
 #[test]
 fn a_worker_with_invalid_options_or_without_a_group_fails() {
     run_test(baton(), async |server| {
-        let worker = || ShardGroup::new(&server.client, "g").unwrap().worker();
+        let worker = || handle(&server.client).shard_group("g").unwrap().worker();
         let forever = ShardConfig::count(1).rejoin_delay(Duration::MAX);
         for (worker, text) in [
             (worker(), "\"g\" does not exist"),
@@ -472,7 +482,7 @@ fn a_full_group_refuses_a_new_worker() {
 #[ignore = "needs etcd"]
 fn etcd_is_reported_as_unsupported() {
     run_test(etcd(), async |server| {
-        let group = ShardGroup::new(&server.client, "g").unwrap();
+        let group = handle(&server.client).shard_group("g").unwrap();
         for error in [
             failure(group.worker().create(ShardConfig::count(1))).await,
             group.watch().await.unwrap_err(),

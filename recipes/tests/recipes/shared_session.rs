@@ -3,34 +3,28 @@
 use std::time::Duration;
 
 use baton_client::v1::{WhyRequest, why_request::Of};
-use baton_recipes::{Acquire, Error, Session};
+use baton_recipes::{Acquire, Baton, Error};
 use tokio::sync::Barrier;
 
-use crate::support::{Server, baton, on_both, spawn_waiter};
+use crate::support::{Server, baton, on_both, single_session, spawn_waiter};
 
 /// Asserts that a zero timeout runs a block on a free resource, and fails on a held one.
 async fn assert_tries_once<G>(request: impl Fn() -> Acquire<G>, rival: Acquire<impl Sized>) {
-    let inner = rival.timeout(Duration::ZERO).run(async |_| ());
-    let found = request()
-        .timeout(Duration::ZERO)
-        .run(|_| inner)
-        .await
-        .unwrap();
-    assert!(matches!(found, Err(Error::TimedOut(_))), "{found:?}");
-    request()
-        .timeout(Duration::from_secs(60))
-        .run(async |_| ())
-        .await
-        .unwrap();
+    let inner = rival.timeout(Duration::ZERO).with(async |_| Ok(()));
+    let outer = request().timeout(Duration::ZERO);
+    let found = outer.with(async |_| Ok(inner.await)).await.unwrap();
+    assert!(matches!(found, Err(Error::TimedOut { .. })), "{found:?}");
+    let patient = request().timeout(Duration::from_secs(60));
+    patient.with(async |_| Ok(())).await.unwrap();
 }
 
 on_both! {
     async fn the_tasks_of_all_sessions_acquire_in_the_order_of_their_requests(server: Server) {
-        let (many, one) = (server.session().await, server.session().await);
+        let (many, one) = (server.handle().await, server.handle().await);
         let mut guard = many.mutex("m").lock().await.unwrap();
         let mut waiters = Vec::new();
-        for session in [&many, &many, &one, &many] {
-            waiters.push(spawn_waiter(session.mutex("m").lock()).await);
+        for baton in [&many, &many, &one, &many] {
+            waiters.push(spawn_waiter(baton.mutex("m").lock()).await);
         }
         assert_eq!(one.mutex("m").inspect().await.unwrap().waiters.len(), 4);
         for waiter in waiters {
@@ -41,27 +35,27 @@ on_both! {
     }
 
     async fn a_one_time_task_stops_waiting_at_its_timeout(server: Server) {
-        let task = server.session().await.run_once("t").unwrap().timeout(Duration::from_secs(60));
-        let rival = server.session().await.run_once("t").unwrap().timeout(Duration::ZERO);
-        let found = task.run(|_| rival.run(async |_| Ok::<_, Error>("twice"))).await;
-        assert!(matches!(found, Err(Error::TimedOut(_))), "{found:?}");
+        let task = server.handle().await.run_once("t").unwrap().timeout(Duration::from_secs(60));
+        let rival = server.handle().await.run_once("t").unwrap().timeout(Duration::ZERO);
+        let found = task.run(async |_| Ok(rival.run(async |_| Ok("twice")).await?)).await;
+        assert!(matches!(found, Err(Error::TimedOut { .. })), "{found:?}");
     }
 
     async fn concurrent_requests_keep_the_order_of_their_calls(server: Server) {
-        let mutex = server.session().await.mutex("m");
-        let runs = (0..20).map(|_| mutex.run(async |held| held.token()));
+        let mutex = server.handle().await.mutex("m");
+        let runs = (0..20).map(|_| mutex.with(async |held| Ok(held.token())));
         assert!(futures_util::future::try_join_all(runs).await.unwrap().is_sorted());
     }
 
     async fn a_try_succeeds_right_after_a_guard_is_dropped(server: Server) {
-        let mutex = server.session().await.mutex("m");
+        let mutex = server.handle().await.mutex("m");
         for _ in 0..20 {
             assert!(mutex.try_lock().await.unwrap().is_some());
         }
     }
 
     async fn a_release_request_does_not_reach_the_next_task_of_the_session(server: Server) {
-        let mutex = server.session().await.mutex("m");
+        let mutex = server.handle().await.mutex("m");
         let first = mutex.lock().await.unwrap();
         let second = spawn_waiter(mutex.lock()).await;
         mutex.request_release("first").await.unwrap();
@@ -72,14 +66,14 @@ on_both! {
     }
 
     async fn a_resumed_session_recovers_the_lock_of_any_task_and_drops_the_waiters(server: Server) {
-        let session = server.session().await;
-        let lock = session.rw_lock("m");
+        let (baton, session) = single_session(Baton::builder(&server.client)).await;
+        let lock = baton.rw_lock("m");
         let first = lock.write().await.unwrap();
         let second = spawn_waiter(lock.write()).await;
         first.release().await.unwrap();
         let second = second.await.unwrap().unwrap();
         let _third = spawn_waiter(lock.write()).await;
-        let resumed = Session::builder(&server.client).resume(session.detach()).await.unwrap();
+        let resumed = Baton::builder(&server.client).resume(session.detach()).await.unwrap();
         let recovered = resumed.rw_lock("m").write().await.unwrap();
         assert_eq!(recovered.token(), second.token());
         recovered.release().await.unwrap();
@@ -87,7 +81,7 @@ on_both! {
     }
 
     async fn every_kind_of_hold_has_a_block_whose_zero_timeout_tries_once(server: Server) {
-        let it = server.session().await;
+        let it = server.handle().await;
         let (lock, permits) = (it.rw_lock("m"), it.semaphore("s", 1).unwrap());
         assert_tries_once(|| it.mutex("m").lock(), lock.read()).await;
         assert_tries_once(|| lock.read(), lock.write()).await;
@@ -103,7 +97,7 @@ on_both! {
 #[tokio::test]
 async fn independent_tasks_that_wait_crosswise_are_not_a_deadlock() {
     let server = Server::of(&baton(), 1).await;
-    let (a, b) = (server.session().await, server.session().await);
+    let (a, b) = (server.handle().await, server.handle().await);
     let _held = (
         a.mutex("p").lock().await.unwrap(),
         b.mutex("q").lock().await.unwrap(),
@@ -128,17 +122,17 @@ async fn independent_tasks_that_wait_crosswise_are_not_a_deadlock() {
 #[tokio::test]
 async fn one_of_two_blocks_that_nest_crosswise_fails_and_leaves_no_record() {
     let server = Server::of(&baton(), 1).await;
-    let a = server.session().await;
-    for b in [a.clone(), server.session().await] {
+    let a = server.handle().await;
+    for b in [a.clone(), server.handle().await] {
         let both_hold = &Barrier::new(2);
-        let permit = |it: &Session| it.semaphore("s", 1).unwrap().acquire();
-        let forward = a.mutex("m").lock().run(async |_| {
+        let permit = |it: &Baton| it.semaphore("s", 1).unwrap().acquire();
+        let forward = a.mutex("m").lock().with(async |_| {
             both_hold.wait().await;
-            permit(&a).run(async |_| ()).await
+            Ok(permit(&a).with(async |_| Ok(())).await)
         });
-        let backward = permit(&b).run(async |_| {
+        let backward = permit(&b).with(async |_| {
             both_hold.wait().await;
-            b.mutex("m").run(async |_| ()).await
+            Ok(b.mutex("m").with(async |_| Ok(())).await)
         });
         match tokio::try_join!(forward, backward).unwrap() {
             (Ok(()), Err(Error::Deadlock { .. })) | (Err(Error::Deadlock { .. }), Ok(())) => {}

@@ -1,26 +1,26 @@
-//! `Session::shutdown` releases nothing that is in use.
+//! A shutdown releases nothing that is in use.
 
 use std::future::pending;
-use std::ops::ControlFlow;
 use std::time::Duration;
 
-use baton_recipes::{Error, Grant, LossReason, Session};
-use tokio::sync::mpsc;
+use baton_recipes::{Baton, Error, Grant, LossReason};
 use tokio::task::JoinHandle;
 
-use crate::support::{Server, on_both};
+use crate::support::{Server, assert_lost, on_both, session_of};
 
 /// Starts a shutdown, and returns once a round trip has given it time to finish if it can.
-async fn begin(server: &Server, session: &Session) -> JoinHandle<Result<(), Error>> {
-    let shutdown = tokio::spawn(session.clone().shutdown());
-    while session.mutex("probe").run(async |_| ()).await.is_ok() {}
+async fn begin(server: &Server, baton: &Baton) -> JoinHandle<Result<(), Error>> {
+    let closing = baton.clone();
+    let shutdown = tokio::spawn(async move { closing.shutdown().await });
+    baton.closed().await;
     server.client.put(("round", "trip")).await.unwrap();
     shutdown
 }
 
 /// Asserts that a shutdown ends only after `guard` is dropped.
-async fn assert_awaited(server: &Server, session: Session, guard: impl Sized) {
-    let shutdown = begin(server, &session).await;
+async fn assert_awaited(server: &Server, baton: Baton, guard: impl Sized) {
+    let session = session_of(&baton).await;
+    let shutdown = begin(server, &baton).await;
     assert!(session.is_alive());
     drop(guard);
     shutdown.await.unwrap().unwrap();
@@ -43,7 +43,7 @@ async fn assert_steps_down(grant: &Grant) {
 on_both! {
     async fn a_shutdown_waits_for_every_kind_of_guard(server: Server) {
         for kind in 0..6 {
-            let it = server.session().await;
+            let it = server.handle().await;
             let guard: Box<dyn Send> = match kind {
                 0 => Box::new(it.mutex("m").lock().await.unwrap()),
                 1 => Box::new(it.rw_lock("m").write().await.unwrap().downgrade().await.unwrap()),
@@ -61,56 +61,52 @@ on_both! {
     }
 
     async fn a_leader_is_told_to_stop_and_leads_until_its_callback_returns(server: Server) {
-        let session = server.session().await;
-        let (elected, mut terms) = mpsc::unbounded_channel();
-        let election = session.election("e");
-        let leader = tokio::spawn(async move {
-            let elected = &elected;
-            election.lead("", move |leadership| async move {
-                elected.send(leadership.grant().clone()).unwrap();
-                elected.closed().await;
-                ControlFlow::Break("finished")
-            }).await
+        let (baton, mut shutdown) = (server.handle().await, None);
+        let election = baton.election("e");
+        let led = election.run("", async |leader| {
+            let begun = begin(&server, &baton).await;
+            assert_steps_down(&leader).await;
+            shutdown = Some(begun);
+            Ok(())
         });
-        let term = terms.recv().await.unwrap();
-        let shutdown = begin(&server, &session).await;
-        assert_steps_down(&term).await;
-        drop(terms);
-        assert_eq!(leader.await.unwrap().unwrap(), "finished");
-        shutdown.await.unwrap().unwrap();
+        led.await.unwrap();
+        shutdown.expect("the callback has returned").await.unwrap().unwrap();
     }
 
     async fn a_latch_leads_until_it_is_dropped(server: Server) {
-        let session = server.session().await;
-        let latch = session.election("e").latch("");
+        let baton = server.handle().await;
+        let latch = baton.election("e").latch("");
         let grant = latch.changes().wait_for(Option::is_some).await.unwrap().clone().unwrap();
-        let _shutdown = begin(&server, &session).await;
+        let _shutdown = begin(&server, &baton).await;
         assert_steps_down(&grant).await;
         drop(grant);
-        assert_awaited(&server, session, latch).await;
+        assert_awaited(&server, baton, latch).await;
     }
 
     async fn a_leaders_task_runs_until_the_leader_resigns(server: Server) {
-        let session = server.session().await;
-        let leadership = session.election("e").campaign("").await.unwrap();
+        let baton = server.handle().await;
+        let leadership = baton.election("e").campaign("").await.unwrap();
         let task = leadership.spawn(pending::<()>());
-        let _shutdown = begin(&server, &session).await;
+        let _shutdown = begin(&server, &baton).await;
         assert_steps_down(&leadership).await;
         assert!(!task.is_finished());
         leadership.resign().await.unwrap();
-        assert!(matches!(task.await.unwrap(), Err(Error::Lost(LossReason::Released))));
+        assert_lost(task.await.unwrap(), LossReason::Released);
     }
 
-    async fn work_that_outlasts_the_timeout_is_stopped_and_keeps_its_keys(server: Server) {
-        let builder = Session::builder(&server.client).ttl(Duration::from_secs(60));
-        let session = builder.close_timeout(Duration::from_millis(50)).open().await.unwrap();
-        let guard = session.mutex("held/m").lock().await.unwrap();
-        let leader = session.election("held/e").campaign("").run(async |_| {
-            tokio::spawn(session.clone().shutdown());
-            pending::<()>().await;
+    async fn at_the_timeout_a_block_is_stopped_and_a_guard_keeps_its_key(server: Server) {
+        let builder = Baton::builder(&server.client).ttl(Duration::from_secs(3600));
+        let baton = builder.close_timeout(Duration::from_millis(50)).build();
+        let guard = baton.mutex("guard").lock().await.unwrap();
+        let block = baton.mutex("block").lock().with(async |_| {
+            begin(&server, &baton).await;
+            pending::<anyhow::Result<()>>().await
         });
-        assert!(matches!(leader.await, Err(Error::Lost(LossReason::Closed))));
-        session.shutdown().await.unwrap();
-        assert_eq!((guard.is_held(), server.count("held/").await), (false, 2));
+        assert_lost(block.await, LossReason::Closed);
+        baton.shutdown().await.unwrap();
+        assert_eq!((guard.is_held(), server.count("guard/").await), (false, 1));
+        drop(guard);
+        server.wait_for_count("guard/", 0).await;
+        server.wait_for_count("block/", 0).await;
     }
 }

@@ -1,4 +1,4 @@
-//! Test fixtures: servers, sessions, store queries and the `on_both!` macro.
+//! Test fixtures: servers, handles, store queries and the `on_both!` macro.
 
 use std::io::Write;
 use std::sync::LazyLock;
@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use baton_client::pb::request_op::Request;
 use baton_client::{Client, Get, Options, Watch, pb};
-use baton_recipes::{Acquire, Error, Hold, Position, Session, SessionManager};
+use baton_recipes::{
+    Acquire, Baton, BatonBuilder, Error, Hold, LossReason, Lost, Position, Session, Token,
+};
 use baton_test_cluster::grpc_proxy::{Action, Proxy};
 use baton_test_cluster::process::Program;
 pub use baton_test_cluster::programs::{baton, etcd};
 use prost::Message;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 
 use crate::server_pool::PooledCluster;
@@ -43,16 +45,14 @@ impl Server {
         Self { client, cluster }
     }
 
-    pub async fn session(&self) -> Session {
-        Session::open(&self.client, Duration::from_secs(10))
-            .await
-            .unwrap()
+    /// Returns a handle with the default options and an open session.
+    pub async fn handle(&self) -> Baton {
+        open(Baton::builder(&self.client)).await
     }
 
-    /// Opens a session whose first renewal is after the test ends, so that renewals cannot reveal a revocation.
-    pub async fn long_session(&self) -> Session {
-        let ttl = Duration::from_secs(3600);
-        Session::open(&self.client, ttl).await.unwrap()
+    /// Returns a handle whose first renewal is after the test ends, so that renewals cannot reveal a revocation.
+    pub async fn long_handle(&self) -> Baton {
+        open(Baton::builder(&self.client).ttl(Duration::from_secs(3600))).await
     }
 
     /// Starts a proxy, and returns it with a client that has no other endpoint.
@@ -62,47 +62,45 @@ impl Server {
         (proxy, client)
     }
 
-    /// Starts a proxy, and opens a session through it.
-    pub async fn proxied_session(&self, ttl: Duration) -> (Proxy, Session) {
+    /// Starts a proxy, and opens a handle's session through it.
+    pub async fn proxied_handle(&self, ttl: Duration) -> (Proxy, Baton) {
         let (proxy, client) = self.proxy().await;
-        (proxy, Session::open(&client, ttl).await.unwrap())
+        (proxy, open(Baton::builder(&client).ttl(ttl)).await)
     }
 
     /// Opens a long session through a proxy, with a client whose requests time out.
-    pub async fn session_with_request_timeout(
-        &self,
-        request_timeout: Duration,
-    ) -> (Proxy, Session) {
+    pub async fn handle_with_request_timeout(&self, request_timeout: Duration) -> (Proxy, Baton) {
         let proxy = self.proxy().await.0;
         let options = Options {
             request_timeout,
             ..Options::default()
         };
         let client = Client::with_options([proxy.address()], options).unwrap();
+        let baton = Baton::builder(&client)
+            .ttl(Duration::from_secs(600))
+            .build();
         // The timeout also applies to the lease grant.
-        loop {
-            match Session::open(&client, Duration::from_secs(600)).await {
-                Ok(session) => return (proxy, session),
-                Err(error) => assert!(matches!(error, Error::Client(_)), "{error}"),
-            }
+        while let Err(error) = baton.session().await {
+            assert!(matches!(error, Error::Client(_)), "{error}");
         }
+        (proxy, baton)
     }
 
     /// Opens a session through a proxy. Cutting the proxy makes it miss its deadline within 2 s,
     /// while its lease stays, as it does in an outage of the cluster.
-    pub async fn session_for_outage(&self, grace: Duration) -> (Proxy, SessionManager, Session) {
+    pub async fn handle_for_outage(&self, grace: Duration) -> (Proxy, Baton, Session) {
         const TTL: Duration = Duration::from_secs(4);
         let (proxy, client) = self.proxy().await;
-        let builder = Session::builder(&client).ttl(TTL).margin(TTL / 2);
-        let sessions = SessionManager::new(builder.grace(grace));
-        let session = sessions.session().await.unwrap();
+        let builder = Baton::builder(&client).ttl(TTL).margin(TTL / 2);
+        let baton = builder.grace(grace).build();
+        let session = session_of(&baton).await;
         let (client, lease) = (self.client.clone(), session.id().lease());
         tokio::spawn(async move {
             while let Ok(Some(_)) = client.renew(lease).await {
                 tokio::time::sleep(TTL / 10).await;
             }
         });
-        (proxy, sessions, session)
+        (proxy, baton, session)
     }
 
     /// Returns the number of keys under `prefix`.
@@ -143,6 +141,40 @@ impl Server {
     }
 }
 
+/// Returns a handle with the default options, which has not opened a session.
+pub fn handle(client: &Client) -> Baton {
+    Baton::builder(client).build()
+}
+
+/// Builds a handle and opens its session.
+pub async fn open(builder: BatonBuilder) -> Baton {
+    let baton = builder.build();
+    session_of(&baton).await;
+    baton
+}
+
+/// Returns a handle that ends with its first session, and that session.
+pub async fn single_session(builder: BatonBuilder) -> (Baton, Session) {
+    let baton = builder.single_session().build();
+    let session = session_of(&baton).await;
+    (baton, session)
+}
+
+/// Returns the handle's session, and opens one if necessary.
+pub async fn session_of(baton: &Baton) -> Session {
+    baton.session().await.unwrap()
+}
+
+/// Asserts that a call has failed with this loss.
+#[track_caller]
+pub fn assert_lost<T>(result: Result<T, Error>, expected: LossReason) {
+    match result {
+        Err(Error::Lost { reason, .. }) => assert_eq!(reason, expected),
+        Err(error) => panic!("expected {expected:?}, got {error:?}"),
+        Ok(_) => panic!("expected {expected:?}, but the call succeeded"),
+    }
+}
+
 /// Spawns an acquisition, and returns once it is queued behind another key.
 pub async fn spawn_waiter<G>(acquire: Acquire<G>) -> JoinHandle<Result<G, Error>>
 where
@@ -155,6 +187,33 @@ where
     acquire
 }
 
+/// One run of a leader's callback. Unlike a grant, it does not delay the release.
+pub struct Term {
+    pub token: Token,
+    pub signal: Lost,
+}
+
+/// Spawns a candidate in the election `e`, whose runs fail with `errors`, last first, and then
+/// never end. Returns it with a receiver of its runs.
+pub fn spawn_candidate(
+    baton: &Baton,
+    mut errors: Vec<anyhow::Error>,
+) -> (JoinHandle<Result<(), Error>>, mpsc::UnboundedReceiver<Term>) {
+    let (election, (started, terms)) = (baton.election("e"), mpsc::unbounded_channel());
+    let task = tokio::spawn(async move {
+        let work = election.run("", async move |leader| {
+            let (token, signal) = (leader.token(), leader.lost());
+            let _ = started.send(Term { token, signal });
+            match errors.pop() {
+                Some(error) => Err(error),
+                None => std::future::pending().await,
+            }
+        });
+        work.await
+    });
+    (task, terms)
+}
+
 /// Whether an acquisition has failed because the cluster did not respond in time.
 pub fn is_unavailable(error: &Error) -> bool {
     matches!(
@@ -165,7 +224,7 @@ pub fn is_unavailable(error: &Error) -> bool {
 
 /// Whether an acquisition has reached its timeout, on a machine that may stall for the allowance.
 pub fn is_timeout(error: &Error) -> bool {
-    matches!(error, Error::TimedOut(_)) || is_unavailable(error)
+    matches!(error, Error::TimedOut { .. }) || is_unavailable(error)
 }
 
 /// Drops a value on a thread without a runtime.

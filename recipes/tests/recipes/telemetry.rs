@@ -1,7 +1,6 @@
 //! The spans, metrics and log lines of acquisitions, holds and jobs.
 
-use std::future::pending;
-
+use anyhow::anyhow;
 use metrics_exporter_prometheus::PrometheusBuilder;
 use tokio::sync::mpsc;
 use tracing_subscriber::fmt::format::FmtSpan;
@@ -21,18 +20,16 @@ async fn observe() -> (String, String) {
         tracing::subscriber::set_default(subscriber.with_writer(log.reopen().unwrap()).finish());
     let _metrics = metrics::set_default_local_recorder(&recorder);
     let server = Server::of(&baton(), 1).await;
-    let session = server.session().await;
-    let _leader = session.election("e").campaign("").await.unwrap();
-    let mutex = session.mutex("m");
-    mutex
-        .run(async |_| assert!(mutex.try_lock().await.unwrap().is_none()))
-        .await
-        .unwrap();
-    let (queue, (settle, mut settled)) = (session.queue("q").unwrap(), mpsc::unbounded_channel());
+    let baton = server.handle().await;
+    let _leader = baton.election("e").campaign("").await.unwrap();
+    let mutex = baton.mutex("m");
+    let tried = mutex.with(async |_| Ok(mutex.try_lock().await?)).await;
+    assert!(tried.unwrap().is_none());
+    let (queue, (settle, mut settled)) = (baton.queue("q").unwrap(), mpsc::unbounded_channel());
     queue.push("job").await.unwrap();
     let worker = queue.worker().on_settled(move |_, _| _ = settle.send(()));
     tokio::select! {
-        ended = worker.run(async |_| Err::<(), _>("card declined"), pending()) => panic!("{ended:?}"),
+        ended = worker.work(async |_| Err::<(), _>(anyhow!("card declined"))) => panic!("{ended:?}"),
         _ = settled.recv() => {}
     }
     (

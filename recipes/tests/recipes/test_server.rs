@@ -14,8 +14,8 @@ pub fn batond() -> Command {
 #[tokio::test]
 async fn a_revoked_lock_is_lost() {
     let server = TestServer::start_with(&mut batond()).unwrap();
-    let session = server.sessions().session().await.unwrap();
-    let held = session.mutex("a").lock().await.unwrap();
+    let baton = server.sessions();
+    let held = baton.mutex("a").lock().await.unwrap();
     assert!(server.revoke(held.fence()).await.unwrap());
     timeout(test_timeout(), held.lost()).await.unwrap();
 }
@@ -23,8 +23,8 @@ async fn a_revoked_lock_is_lost() {
 #[tokio::test]
 async fn a_permit_is_revoked_only_once() {
     let server = TestServer::start_with(&mut batond()).unwrap();
-    let session = server.sessions().session().await.unwrap();
-    let held = session.semaphore("a", 1).unwrap().acquire().await.unwrap();
+    let baton = server.sessions();
+    let held = baton.semaphore("a", 1).unwrap().acquire().await.unwrap();
     assert!(server.revoke(held.fence()).await.unwrap());
     assert!(!server.revoke(held.fence()).await.unwrap());
 }

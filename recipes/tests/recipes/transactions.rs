@@ -3,11 +3,11 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use baton_client::{Get, Put, Txn};
-use baton_recipes::{Error, Transaction, Transactions};
+use baton_recipes::{Baton, Error, Transaction, Transactions};
 use baton_test_cluster::grpc_proxy::Action;
 use futures_util::future::join_all;
 
-use crate::support::{Server, on_both, puts};
+use crate::support::{Server, on_both, open, puts};
 
 async fn number(txn: &Transaction, key: &str) -> Result<i64, Error> {
     let value = txn.get(key).await?.unwrap_or_default();
@@ -16,17 +16,17 @@ async fn number(txn: &Transaction, key: &str) -> Result<i64, Error> {
 
 /// Increments `n` and returns the new value.
 async fn count(transactions: &Transactions) -> Result<i64, Error> {
-    let added = transactions.run(|txn| async move {
+    let added = transactions.run(async |txn| {
         let count = number(&txn, "n").await? + 1;
         txn.put("n", count.to_string());
-        Ok::<_, Error>(count)
+        Ok(count)
     });
     added.await
 }
 
 on_both! {
     async fn concurrent_transactions_lose_no_update(server: Server) {
-        let transactions = server.session().await.transactions().tries(1000);
+        let transactions = server.handle().await.transactions().tries(1000);
         let counts = join_all((0..20).map(|_| count(&transactions))).await;
         let mut counts: Vec<_> = counts.into_iter().map(Result::unwrap).collect();
         counts.sort_unstable();
@@ -35,8 +35,8 @@ on_both! {
 
     async fn a_transaction_commits_once_when_responses_are_lost(server: Server) {
         let (proxy, client) = server.proxy().await;
-        let session = baton_recipes::Session::builder(&client).open().await.unwrap();
-        let transactions = session.transactions();
+        let baton = open(Baton::builder(&client)).await;
+        let transactions = baton.transactions();
         let sent = AtomicUsize::new(0);
         proxy.rule(move |path, message| {
             if !puts(path, message, "n") {
@@ -61,21 +61,18 @@ on_both! {
             server.client.txn(txn).await.unwrap();
         };
         both("1").await;
-        let transactions = server.session().await.transactions();
+        let transactions = server.handle().await.transactions();
         let tries = AtomicUsize::new(0);
-        let read = transactions.run(|txn| {
-            let (tries, both) = (&tries, &both);
-            async move {
-                let a = number(&txn, "a").await?;
-                if tries.fetch_add(1, Ordering::Relaxed) == 0 {
-                    both("2").await;
-                }
-                let b = number(&txn, "b").await?;
-                txn.put("c", "");
-                txn.delete("a");
-                assert_eq!(txn.get("a").await?, None);
-                Ok::<_, Error>((a, b))
+        let read = transactions.run(async |txn| {
+            let a = number(&txn, "a").await?;
+            if tries.fetch_add(1, Ordering::Relaxed) == 0 {
+                both("2").await;
             }
+            let b = number(&txn, "b").await?;
+            txn.put("c", "");
+            txn.delete("a");
+            assert_eq!(txn.get("a").await?, None);
+            Ok((a, b))
         });
         assert_eq!(read.await.unwrap(), (2, 2));
         assert_eq!(tries.into_inner(), 2);
@@ -83,13 +80,13 @@ on_both! {
     }
 
     async fn a_transaction_fails_after_too_many_conflicts(server: Server) {
-        let transactions = server.session().await.transactions().tries(3);
+        let transactions = server.handle().await.transactions().tries(3);
         let client = &server.client;
-        let given_up = transactions.run(|txn| async move {
+        let given_up = transactions.run(async |txn| {
             number(&txn, "a").await?;
             client.put(("a", "1")).await?;
             txn.put("result", "");
-            Ok::<_, Error>(())
+            Ok(())
         });
         assert!(matches!(given_up.await, Err(Error::Contended { tries: 3 })));
         assert_eq!(server.count("result").await, 0);

@@ -338,7 +338,7 @@ async fn push(mut member: BatonClient<AuthInterceptor>, jobs: usize) {
         let push = pb::PushJobsRequest {
             queue: "q".into(),
             jobs: vec![job.clone(); 60],
-            capacity: 0,
+            ..Default::default()
         };
         member.push_jobs(push).await.expect("a push");
     }

@@ -300,7 +300,7 @@ fn concurrent_tries_each_claim_a_job_if_there_are_enough() {
         let push = PushJobsRequest {
             queue: "jobs".to_owned(),
             jobs: members.iter().map(|_| NewJob::default()).collect(),
-            capacity: 0,
+            ..Default::default()
         };
         let mut baton = BatonClient::new(members[0].clone());
         baton.push_jobs(push).await.expect("jobs");

@@ -1,10 +1,7 @@
-//! Cron and rate limit checker.
+//! Rate limit checker.
 //!
-//! * Each scheduled time starts at most one run.
 //! * No interval has more permits than the rate allows, plus one burst.
 //! * The `timers` workload gets one permit and no job.
-
-use std::collections::BTreeMap;
 
 use super::{by_name, violation};
 use crate::history::{History, Nanos, RecipeEvent, RecipeOp};
@@ -14,35 +11,19 @@ use crate::workload::recipes::{BURST, RATE, timers};
 /// The checker's name.
 pub const CHECKER: &str = "pace";
 
-const PROMISE: &str = "Each tick of a schedule starts at most one run, a rate limiter never exceeds its rate, and no delayed job runs early.";
+const PROMISE: &str = "A rate limiter never exceeds its rate, and no delayed job runs early.";
 
 /// Nanoseconds between two permits.
 const INTERVAL: Nanos = 1_000_000_000 / RATE as Nanos;
 
-/// Checks cron jobs and rate limiters.
+/// Checks rate limiters and delayed jobs.
 pub fn judge(history: &History) -> Judgement {
     let mut judgement = Judgement::new(CHECKER, PROMISE);
     for recipe_ops in by_name(history).values() {
-        starts(&mut judgement, recipe_ops);
         rate(&mut judgement, recipe_ops);
         polls(&mut judgement, recipe_ops);
     }
     judgement
-}
-
-fn starts(judgement: &mut Judgement, recipe_ops: &[&RecipeOp]) {
-    let mut started = BTreeMap::new();
-    for recipe_op in recipe_ops {
-        let RecipeEvent::Started(time) = recipe_op.what else {
-            continue;
-        };
-        judgement.count("starts", 1);
-        if let Some(other) = started.insert(time, recipe_op.client) {
-            let what =
-                format!("started the run for the tick at {time} s, and so did client {other}");
-            judgement.violated(violation(recipe_op, what));
-        }
-    }
 }
 
 /// Checks that no poll succeeds before the delay has passed, except for the rate limiter's first permit.

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use baton_client::Get;
-use baton_recipes::{Barrier, EnterError, Error};
+use baton_recipes::{EnterError, Error};
 use rand::RngExt;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -102,7 +102,7 @@ impl Actor {
 
     /// Opens the barrier and closes it again, sometimes at once.
     async fn toggle_barrier(&mut self, life: &Incarnation) -> Result<bool, Error> {
-        let barrier = Barrier::new(&life.process.client, BARRIER)?;
+        let barrier = life.baton.barrier(BARRIER)?;
         barrier.open().await?;
         if self.rng.random() {
             sleep(self.jitter()).await;
@@ -115,7 +115,7 @@ impl Actor {
 
     /// Returns whether the client passed the barrier.
     async fn wait_at_barrier(&mut self, life: &Incarnation) -> Result<bool, Error> {
-        let barrier = Barrier::new(&life.process.client, BARRIER)?;
+        let barrier = life.baton.barrier(BARRIER)?;
         let invoked = self.now();
         let Some(revision) = self.wait(BARRIER, barrier.wait()).await? else {
             return Ok(false);
@@ -141,7 +141,7 @@ impl Actor {
 
     async fn enter_and_leave(&mut self, life: &Incarnation, size: usize) -> Result<bool, Error> {
         let name = self.number.to_string();
-        let mut barrier = life.session.double_barrier(DOUBLE_BARRIER, size, name)?;
+        let mut barrier = life.baton.double_barrier(DOUBLE_BARRIER, size, name)?;
         if self.rng.random() {
             barrier = barrier.without_member_list();
         }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use baton_client::Outcome;
 use baton_proto::v1::{ArriveAtLatchRequest, CountRequest, ResetLatchRequest, WaitAtLatchRequest};
-use baton_recipes::{CountdownLatch, Error, Grant};
+use baton_recipes::{Error, Grant};
 use rand::RngExt;
 
 use super::rpc::{NoResponse, method};
@@ -24,7 +24,7 @@ impl Actor {
         let started_at = self.now();
         let at = |error| ("counter", started_at, error);
         if self.rng.random_range(0..4) == 0 {
-            let ids = life.session.sequence("ids", 3).map_err(at)?;
+            let ids = life.baton.sequence("ids", 3).map_err(at)?;
             for _ in 0..4 {
                 let id = ids.next().await.map_err(at)?;
                 let id = if self.carelessly { id % 2 } else { id };
@@ -32,7 +32,7 @@ impl Actor {
             }
             return Ok(());
         }
-        let counter = life.session.counter("hits").map_err(at)?;
+        let counter = life.baton.counter("hits").map_err(at)?;
         match counter.add(1).await {
             Ok(sum) => self.record("hits", started_at, RecipeEvent::Added(Some(sum))),
             Err(error) => {
@@ -77,14 +77,14 @@ impl Actor {
         };
         let title = format!("w{number}");
         let name = format!("work/{title}");
-        let work = life.session.run_once(&title).map_err(at)?;
+        let work = life.baton.run_once(&title).map_err(at)?;
         let result = self.unique();
         let time = Duration::from_millis(self.rng.random_range(1..=60));
         let done = work.run(async |grant: Grant| {
             let mut belief =
                 self.belief(&[&name], started_at, grant.token().revision(), Share::Alone);
             belief.lasts(time, || grant.is_held()).await;
-            Ok::<_, Error>(result)
+            Ok(result)
         });
         let result = done.await.map_err(at)?;
         let result = String::from_utf8_lossy(&result).into_owned();
@@ -100,7 +100,7 @@ impl Actor {
         let at = |error| ("latch", started_at, error);
         let title = format!("l{}", started_at / SAME_WORK);
         let name = format!("latch/{title}");
-        let latch = CountdownLatch::new(&life.process.client, title, ARRIVALS).map_err(at)?;
+        let latch = life.baton.countdown_latch(title, ARRIVALS).map_err(at)?;
         let who = format!("p{}", self.number);
         let arrived = self.unacknowledged(&name, started_at, RecipeEvent::Arrived(who.clone()));
         latch.arrive(&who).await.map_err(at)?;
@@ -191,7 +191,7 @@ impl Actor {
     /// Records the final value of the counter.
     pub(super) async fn total(&mut self, life: &Incarnation) -> Result<(), Error> {
         let started_at = self.now();
-        let total = life.session.counter("hits")?.get().await?;
+        let total = life.baton.counter("hits")?.get().await?;
         self.record("hits", started_at, RecipeEvent::Counted(total));
         Ok(())
     }

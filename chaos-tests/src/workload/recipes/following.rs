@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use baton_client::{Put, Txn};
-use baton_recipes::{Config, Error, Group, Instance, Membership, Registration, Service};
+use baton_recipes::{Error, Instance, Membership, Registration};
 use rand::RngExt;
 use serde::Deserialize;
 use tokio::time::Instant;
@@ -35,13 +35,12 @@ impl Presence {
         value: &str,
         ttl: Duration,
     ) -> Result<Self, Error> {
-        let client = &life.process.client;
         if directory == GROUP {
-            let group = Group::new(client, directory)?.ttl(ttl);
+            let group = life.baton.group(directory)?.ttl(ttl);
             return group.join(id, value).await.map(Self::Member);
         }
         let instance = Instance::new("10.0.0.1:1").id(id).metadata("value", value);
-        let service = Service::new(client, directory)?.ttl(ttl);
+        let service = life.baton.service(directory)?.ttl(ttl);
         service.register(instance).await.map(Self::Instance)
     }
 
@@ -55,14 +54,13 @@ impl Presence {
 
 /// Returns the registered members with their values.
 async fn found(life: &Incarnation, directory: &str) -> Result<BTreeMap<String, String>, Error> {
-    let client = &life.process.client;
     if directory == GROUP {
-        let members = Group::new(client, directory)?.members().await?.all();
+        let members = life.baton.group(directory)?.members().await?.all();
         let text = |value: &[u8]| String::from_utf8_lossy(value).into_owned();
         let members = members.into_iter();
         return Ok(members.map(|(id, value)| (id, text(&value))).collect());
     }
-    let instances = Service::new(client, directory)?.instances().await?.all();
+    let instances = life.baton.service(directory)?.instances().await?.all();
     let instances = instances.into_iter();
     Ok(instances
         .map(|mut it| (it.id, it.metadata.remove("value").unwrap_or_default()))
@@ -170,7 +168,7 @@ impl Actor {
         let started_at = self.now();
         let at = |error| (CONFIG, started_at, error);
         let checks = !self.carelessly;
-        let config = Config::<Numbers>::builder(&life.process.client, format!("{CONFIG}/"));
+        let config = life.baton.config::<Numbers>(format!("{CONFIG}/"));
         let config = config.check(move |numbers| match checks && numbers.one < 0 {
             true => Err("it is bad"),
             false => Ok(()),

@@ -65,7 +65,7 @@ impl Actor {
             }
             return Ok(());
         }
-        let lock = life.session.mutex(GUARD);
+        let lock = life.baton.mutex(GUARD);
         if let Some(guard) = self.wait(GUARD, lock.lock()).await.map_err(at)? {
             let token = guard.grant().token().revision();
             self.write_with(life, started_at, token, guard, |guard| {

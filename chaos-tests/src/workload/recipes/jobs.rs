@@ -77,7 +77,7 @@ impl Actor {
 
     fn queue(&self, life: &Incarnation) -> Result<Queue, Error> {
         let (first, longest) = (Duration::from_millis(30), Duration::from_millis(200));
-        let queue = life.session.queue(self.queue_names().queue)?;
+        let queue = life.baton.queue(self.queue_names().queue)?;
         let queue = queue
             .attempts(ATTEMPTS)
             .capacity(CAPACITY)
@@ -200,6 +200,7 @@ impl Actor {
                 queue,
                 jobs: new.collect(),
                 capacity: CAPACITY,
+                ..PushJobsRequest::default()
             };
             let pushed = self.call_with_retries(life, "queue", request, method!(push_jobs));
             (jobs, pushed.await.map(drop))
@@ -294,6 +295,7 @@ impl Actor {
         JobResult {
             key: format!("{RESULTS}{}", payload(job)),
             content: Some(job_result::Content::Text(self.unique())),
+            delete: false,
         }
     }
 

@@ -62,7 +62,7 @@ impl Actor {
             queue: TICKS.to_owned(),
             name: SCHEDULE.to_owned(),
             cron: "* * * * * *".to_owned(),
-            missed: Missed::All.into(),
+            missed: Some(Missed::All.into()),
             ..rpc::Schedule::default()
         });
         let request = rpc::SetScheduleRequest { schedule };
@@ -100,7 +100,7 @@ impl Actor {
                 let request = rpc::PushJobsRequest {
                     queue,
                     jobs,
-                    capacity: 0,
+                    ..rpc::PushJobsRequest::default()
                 };
                 let _ = self
                     .call_with_retries(life, QUEUE, request, method!(push_jobs))
@@ -190,7 +190,11 @@ impl Actor {
                     0..50 => {
                         let (key, content) =
                             (format!("{RESULTS}{id}"), Some(Content::Text(self.unique())));
-                        let results = vec![rpc::JobResult { key, content }];
+                        let results = vec![rpc::JobResult {
+                            key,
+                            content,
+                            delete: false,
+                        }];
                         done.push(rpc::DoneJob {
                             id,
                             fencing_token,

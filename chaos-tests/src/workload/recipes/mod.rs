@@ -32,7 +32,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use baton_client::Error as ClientError;
-use baton_recipes::{Error, Session};
+use baton_recipes::{Baton, Error, Session};
 use rand::RngExt;
 use rand::rngs::SmallRng;
 use tokio::task::JoinSet;
@@ -163,9 +163,10 @@ enum Role {
     Timers,
 }
 
-/// A process and its session.
+/// A process, which ends with its first session.
 struct Incarnation {
     process: Process,
+    baton: Baton,
     session: Session,
     ttl: Duration,
 }
@@ -215,14 +216,16 @@ impl Actor {
         let process = Process::start(&self.context);
         self.client = self.context.recorder.next_client();
         let ttl = Duration::from_secs(self.rng.random_range(2..=4));
-        let mut session = Session::builder(&process.client).ttl(ttl);
+        let mut builder = Baton::builder(&process.client).ttl(ttl).single_session();
         if let Role::Queue = self.role {
             // The deletion of the label's key shows the checker when the lease ended.
-            session = session.label("worker");
+            builder = builder.label("worker");
         }
-        match session.open().await {
+        let baton = builder.build();
+        match baton.session().await {
             Ok(session) => Some(Incarnation {
                 process,
+                baton,
                 session,
                 ttl,
             }),
@@ -256,8 +259,7 @@ impl Actor {
             65..70 => self.run_once(life).await,
             70..84 if self.by_call => by(self.push_by_call(life)).await,
             70..84 => self.push(life).await,
-            84..88 => self.start_in_time(life).await,
-            88..92 => self.keep_to_rate(life).await,
+            84..92 => self.keep_to_rate(life).await,
             92..94 if self.by_call => by(self.pass_barrier(life)).await,
             94..96 if self.by_call => by(self.arrive_by_call(life)).await,
             92..96 => self.arrive(life).await,
@@ -282,7 +284,7 @@ impl Actor {
             life.process.reconnect();
         }
         // Tasks that wait for the session's end get no further notification.
-        drop(life.session);
+        drop((life.baton, life.session));
     }
 
     /// After the load has ended, drains the queue and records the final state.

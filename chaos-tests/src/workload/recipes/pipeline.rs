@@ -29,9 +29,9 @@ pub const RATE_LIMIT: u32 = 5;
 /// The period of the rate limit.
 pub const RATE_PERIOD_MS: u64 = 250;
 
-/// The policy's capacity, which refuses some acknowledgements because of their follow-ups.
+/// The policy's capacity. Follow-ups exceed it at times, which must not stall their own queue.
 const CAPACITY: u64 = 9;
-/// Number of jobs up to which producers push. It leaves room for successors and follow-ups.
+/// Number of jobs up to which producers push. It leaves room for successors.
 const BACKLOG: u64 = 6;
 /// Longer than any jump of a clock, so that no record expires during the final reads.
 const RETENTION_MS: u64 = 30 * 86_400_000;
@@ -253,6 +253,7 @@ impl Actor {
                 ..payload.into_job()
             }],
             capacity,
+            ..rpc::PushJobsRequest::default()
         };
         let pushed = self
             .call_with_retries(life, QUEUE, request, method!(push_jobs))
@@ -389,6 +390,7 @@ impl Actor {
             results: vec![rpc::JobResult {
                 key: format!("{RESULTS}{}", job.id),
                 content: Some(job_result::Content::Text(json(&completion))),
+                delete: false,
             }],
             follow_ups: names.enumerate().map(follow_up).collect(),
             exceed_capacity: false,

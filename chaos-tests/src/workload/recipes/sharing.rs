@@ -36,7 +36,7 @@ impl Actor {
         let name = format!("permits/{title}");
         let started_at = self.now();
         let at = |error| ("permits", started_at, error);
-        let semaphore = life.session.semaphore(&title, PERMITS).map_err(at)?;
+        let semaphore = life.baton.semaphore(&title, PERMITS).map_err(at)?;
         if self.rng.random_range(0..12) == 0 {
             let limit = self.rng.random_range(1..=5);
             // Until acknowledged, the change may take effect at any time.
@@ -78,7 +78,7 @@ impl Actor {
 
     pub(super) async fn lock(&mut self, life: &Incarnation) -> Done {
         let name = *LOCKS.choose(&mut self.rng).unwrap_or(&LOCKS[0]);
-        let (started_at, session) = (self.now(), &life.session);
+        let (started_at, baton) = (self.now(), &life.baton);
         let at = |error| ("locks", started_at, error);
         let is_tried = self.rng.random_range(0..4) == 0;
         // Only multi-locks can be misused.
@@ -90,7 +90,7 @@ impl Actor {
             0 => self.read(life, name).await.map_err(at),
             1 => self.write(life, name).await.map_err(at),
             2 => {
-                let lock = session.mutex(name);
+                let lock = baton.mutex(name);
                 let guard = match is_tried {
                     true => lock.try_lock().await,
                     false => self.wait("locks", lock.lock()).await,
@@ -105,7 +105,7 @@ impl Actor {
                 let names = LOCKS.sample(&mut self.rng, 2).copied();
                 let names: Vec<&str> = names.collect();
                 let wanted = if self.carelessly { 1 } else { names.len() };
-                let lock = session.multi_lock(&names[..wanted]);
+                let lock = baton.multi_lock(&names[..wanted]);
                 let guard = match is_tried {
                     true => lock.try_lock().await,
                     false => self.wait("locks", lock.lock()).await,
@@ -121,7 +121,7 @@ impl Actor {
 
     async fn read(&mut self, life: &Incarnation, name: &str) -> Result<(), Error> {
         let started_at = self.now();
-        let lock = life.session.rw_lock(name);
+        let lock = life.baton.rw_lock(name);
         let Some(guard) = self.wait("locks", lock.read()).await? else {
             return Ok(());
         };
@@ -138,7 +138,7 @@ impl Actor {
 
     async fn write(&mut self, life: &Incarnation, name: &str) -> Result<(), Error> {
         let started_at = self.now();
-        let lock = life.session.rw_lock(name);
+        let lock = life.baton.rw_lock(name);
         let Some(guard) = self.wait("locks", lock.write()).await? else {
             return Ok(());
         };
@@ -221,11 +221,11 @@ impl Actor {
     pub(super) async fn lead(&mut self, life: &Incarnation) -> Done {
         let started_at = self.now();
         let at = |error| ("leaderships", started_at, error);
-        let election = life.session.election(ELECTION);
+        let election = life.baton.election(ELECTION);
         let leadership = match self.rng.random_range(0..4) {
             0 => self.wait("leaderships", election.campaign("")).await,
             priority => {
-                let campaign = election.campaign_with_priority("", priority);
+                let campaign = election.campaign("").priority(priority);
                 self.wait("leaderships", campaign).await
             }
         };
@@ -252,7 +252,13 @@ impl Actor {
         };
         match handed_over {
             Ok(revision) => self.record(ELECTION, started_at, RecipeEvent::HandedOver(revision)),
-            Err(Error::NoSuccessor { .. } | Error::Lost(LossReason::DeadlinePassed)) => {}
+            Err(
+                Error::NoSuccessor { .. }
+                | Error::Lost {
+                    reason: LossReason::DeadlinePassed,
+                    ..
+                },
+            ) => {}
             Err(error) => return Err(at(error)),
         }
         Ok(())

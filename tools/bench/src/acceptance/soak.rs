@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use baton_proto::{etcdserverpb as pb, v3lockpb};
-use baton_recipes::{NewJob, Queue, Session};
+use baton_recipes::{Baton, NewJob, Queue};
 use baton_test_cluster::client::Client;
 use baton_test_cluster::process::Cluster;
 use bytes::Bytes;
@@ -259,19 +259,18 @@ struct Worker {
     payload_bytes: usize,
     /// Seeds the payloads.
     pushed: usize,
-    queue: Option<(Session, Queue)>,
+    queue: Option<Queue>,
 }
 
 impl Worker {
     /// Pushes, claims and acknowledges a job. After a failure, the next call opens a new session.
     async fn process_one(&mut self) -> Result<()> {
-        let (session, queue) = match self.queue.take() {
+        let queue = match self.queue.take() {
             Some(open) => open,
-            None => {
-                let session = Session::open(&self.client, TTL).await?;
-                let queue = session.queue(&self.name)?;
-                (session, queue)
-            }
+            None => Baton::builder(&self.client)
+                .ttl(TTL)
+                .build()
+                .queue(&self.name)?,
         };
         self.pushed += CLIENTS as usize;
         let payload = noise(self.pushed, self.payload_bytes);
@@ -281,7 +280,7 @@ impl Worker {
             .await?
             .context("the pushed job is missing")?;
         job.ack().await?;
-        self.queue = Some((session, queue));
+        self.queue = Some(queue);
         Ok(())
     }
 }

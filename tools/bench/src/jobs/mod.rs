@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use baton_client::Client;
-use baton_recipes::{Queue, Session};
+use baton_recipes::{Baton, Queue};
 use clap::Args;
 
 use crate::target::{self, Target};
@@ -66,8 +66,8 @@ pub async fn run(options: &Options) -> Result<()> {
         .flag("--auto-compaction-retention=1m");
     let mut cluster = Target::start(&program, options.members).await?;
     let client = Client::new(cluster.urls())?;
-    let session = Session::builder(&client).ttl(TIMEOUT).open().await?;
-    let queue = session.queue(QUEUE)?;
+    let baton = Baton::builder(&client).ttl(TIMEOUT).build();
+    let queue = baton.queue(QUEUE)?;
     let plan = Plan::new(options.jobs, options.groups);
 
     push(&queue, &plan, &cluster).await?;
@@ -117,7 +117,7 @@ pub async fn run(options: &Options) -> Result<()> {
     println!(
         "every job was acknowledged exactly once, groups ran in order, and the queue is empty"
     );
-    session.close().await?;
+    baton.shutdown().await?;
     Ok(())
 }
 

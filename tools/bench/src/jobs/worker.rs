@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use baton_client::{Client, Put};
-use baton_recipes::{Error, Session};
+use baton_recipes::{Baton, Error, Queue};
 use clap::Args;
 use rustix::process::{Signal, set_parent_process_death_signal};
 
@@ -29,20 +29,22 @@ pub async fn work(worker: &Worker) -> Result<()> {
     // Do not outlive the parent.
     set_parent_process_death_signal(Some(Signal::KILL))?;
     let client = Client::new(&worker.endpoints)?;
+    let queue = Baton::builder(&client)
+        .ttl(TTL)
+        .build()
+        .queue(&worker.queue)?;
     loop {
         // On a busy machine the session may expire or a request may time out.
-        if let Err(error) = work_in_a_session(&client, worker).await {
-            println!("worker is restarting its session: {error}");
+        if let Err(error) = drain(&queue, worker.batch).await {
+            println!("worker is retrying: {error}");
             tokio::time::sleep(PAUSE).await;
         }
     }
 }
 
-async fn work_in_a_session(client: &Client, worker: &Worker) -> Result<(), Error> {
-    let session = Session::builder(client).ttl(TTL).open().await?;
-    let queue = session.queue(&worker.queue)?;
+async fn drain(queue: &Queue, batch: usize) -> Result<(), Error> {
     loop {
-        let jobs = queue.pop_many(worker.batch).await?;
+        let jobs = queue.pop_many(batch).await?;
         // The result of a job is its fencing token.
         let done = jobs.into_iter().map(|job| {
             let key = [RESULTS.as_bytes(), job.payload()].concat();

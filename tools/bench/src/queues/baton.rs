@@ -1,12 +1,10 @@
 //! Baton's job queue, through the `baton.v1` API and through the Rust library.
 
-use std::convert::Infallible;
-
 use anyhow::{Context, Result, bail, ensure};
 use baton_proto::v1 as pb;
 use baton_proto::v1::{job, new_job, push_job_request};
-use baton_recipes::{ActiveJob, Job, Queue, Session};
-use tokio::sync::mpsc;
+use baton_recipes::{Baton, Job, Queue};
+use tokio::sync::{mpsc, oneshot};
 
 use super::client::{Client, VISIBILITY_TIMEOUT};
 use crate::grpc::Connection;
@@ -90,7 +88,7 @@ impl Client for Calls {
         let request = pb::PushJobsRequest {
             queue: QUEUE.to_owned(),
             jobs: payloads.iter().map(job).collect(),
-            capacity: 0,
+            ..pb::PushJobsRequest::default()
         };
         let path = "/baton.v1.Baton/PushJobs";
         let _: pb::PushJobsResponse = self.connection.call(path, &request).await?;
@@ -115,16 +113,16 @@ impl Client for Calls {
 #[derive(Clone)]
 pub struct Library {
     queue: Queue,
-    _session: Session,
 }
 
 impl Library {
     pub async fn open(urls: &[String]) -> Result<Self> {
         let client = baton_client::Client::new(urls)?;
-        let session = Session::open(&client, VISIBILITY_TIMEOUT).await?;
+        let baton = Baton::builder(&client).ttl(VISIBILITY_TIMEOUT).build();
+        // Opened now, so that no phase measures it.
+        baton.session().await?;
         Ok(Self {
-            queue: session.queue(QUEUE)?,
-            _session: session,
+            queue: baton.queue(QUEUE)?,
         })
     }
 
@@ -139,19 +137,17 @@ impl Library {
     /// Completes `jobs` jobs with the library's worker loop, and returns their payloads.
     pub async fn work(&self, concurrency: usize, jobs: usize) -> Result<Vec<String>> {
         let (sender, mut handled) = mpsc::unbounded_channel();
-        let handler = move |job: ActiveJob| {
-            let _ = sender.send(payload(&job));
-            async { Ok::<_, Infallible>(()) }
-        };
+        let (stop, stopped) = oneshot::channel::<()>();
+        let worker = self.queue.worker().concurrency(concurrency);
+        let worker = worker
+            .until(async { _ = stopped.await })
+            .work(async move |job| Ok(sender.send(payload(&job))?));
         let mut payloads = Vec::new();
         let all_handled = async {
             while payloads.len() < jobs && handled.recv_many(&mut payloads, jobs).await > 0 {}
+            drop(stop);
         };
-        self.queue
-            .worker()
-            .concurrency(concurrency)
-            .run(handler, all_handled)
-            .await?;
+        tokio::join!(worker, all_handled).0?;
         let left = self.queue.len().await?;
         ensure!(left == 0, "{left} jobs were not acknowledged");
         Ok(payloads)

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 use baton_client::Client;
-use baton_recipes::{NewJob, Session};
+use baton_recipes::{Baton, NewJob};
 use baton_test_cluster::process::Program;
 use clap::{Args, value_parser};
 
@@ -69,10 +69,12 @@ fn sets(parts: usize) -> Vec<NewJob> {
 /// Pushes the jobs in bulk, and completes them one per call. Returns the CPU time per job.
 async fn cpu_micros(program: &Program, jobs: &[NewJob]) -> Result<f64> {
     let server = Target::start(program, 1).await?;
-    let session = Session::open(&Client::new(server.urls())?, VISIBILITY_TIMEOUT).await?;
+    let baton = Baton::builder(&Client::new(server.urls())?)
+        .ttl(VISIBILITY_TIMEOUT)
+        .build();
     let workers = Calls::open_many(&server.urls(), WORKERS).await?;
     let work = async {
-        session.queue(QUEUE)?.push_all(jobs.to_vec()).await?;
+        baton.queue(QUEUE)?.push_all(jobs.to_vec()).await?;
         drain(workers, 1).await
     };
     let (cost, (_, completed)) = measure(&server.pids(), jobs.len(), work).await?;

@@ -3,7 +3,7 @@
 use baton_proto::etcdserverpb::kv_client::KvClient;
 use baton_proto::v3lockpb::LockRequest;
 use baton_proto::v3lockpb::lock_client::LockClient;
-use baton_recipes::Session;
+use baton_recipes::Baton;
 use rand::RngExt;
 use tokio::time::timeout;
 
@@ -30,7 +30,8 @@ impl Actor {
 
     /// Holds a lock through etcd's lock service. It has a lease of its own, whose end also cleans up after a failed call.
     async fn lock_by_service(&mut self, life: &Incarnation) {
-        let Ok(session) = Session::open(&life.process.client, life.ttl).await else {
+        let baton = Baton::builder(&life.process.client).ttl(life.ttl).build();
+        let Ok(session) = baton.session().await else {
             return;
         };
         let (name, started_at) = (LOCKS[self.rng.random_range(0..LOCKS.len())], self.now());

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use baton_client::Client;
-use baton_recipes::{Queue, Session};
+use baton_recipes::{Baton, Queue};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -22,8 +22,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub struct Backlog {
     clients: Vec<Client>,
     plan: Plan,
-    /// The session and queue handle of each producer.
-    producers: Vec<(Session, Queue)>,
+    /// The queue of each producer.
+    producers: Vec<Queue>,
     pub tally: Arc<Mutex<Tally>>,
 }
 
@@ -32,9 +32,9 @@ impl Backlog {
         let mut producers = Vec::new();
         for client in &clients[..PUSHERS] {
             // While its session lives, the library retries a push across a leader kill without duplicating it.
-            let session = Session::open(client, STALL_TIMEOUT).await?;
-            let queue = session.queue(queue)?;
-            producers.push((session, queue));
+            let baton = Baton::builder(client).ttl(STALL_TIMEOUT).build();
+            baton.session().await?;
+            producers.push(baton.queue(queue)?);
         }
         Ok(Self {
             clients: clients.to_vec(),
@@ -47,7 +47,7 @@ impl Backlog {
     /// Pushes the backlog, and returns the jobs pushed per second.
     pub async fn push(&self) -> Result<f64> {
         let (started, mut pushing) = (Instant::now(), JoinSet::new());
-        for (pusher, (_, queue)) in self.producers.iter().enumerate() {
+        for (pusher, queue) in self.producers.iter().enumerate() {
             let (queue, tally) = (queue.clone(), self.tally.clone());
             let batches = self.plan.batches(pusher);
             pushing.spawn(async move {
@@ -110,7 +110,7 @@ impl Backlog {
     }
 
     fn queue(&self) -> &Queue {
-        &self.producers[0].1
+        &self.producers[0]
     }
 
     /// Prints the progress of `count` until `end` completes. Fails if `count` stalls.

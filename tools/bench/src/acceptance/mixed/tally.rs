@@ -31,7 +31,7 @@ impl Tally {
 
     pub fn fail(&mut self, error: &Error) {
         let count = match error {
-            Error::Lost(_) => &mut self.lost_sessions,
+            Error::Lost { .. } => &mut self.lost_sessions,
             _ => &mut self.refusals,
         };
         *count += 1;

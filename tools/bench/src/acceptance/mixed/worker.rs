@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use baton_client::Client;
-use baton_recipes::{Error, NewJob, Session};
+use baton_recipes::{Baton, Error, NewJob};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
@@ -44,8 +44,12 @@ impl Worker {
     }
 
     async fn work_in_a_session(&self, refills: &mut Vec<NewJob>) -> Result<Infallible, Error> {
-        let session = Session::open(&self.client, TTL).await?;
-        let (queue, mut jobs) = (session.queue(&self.queue)?, Vec::new());
+        // A replaced session would hide its loss from the tally.
+        let baton = Baton::builder(&self.client)
+            .ttl(TTL)
+            .single_session()
+            .build();
+        let (queue, mut jobs) = (baton.queue(&self.queue)?, Vec::new());
         loop {
             if !refills.is_empty() {
                 queue.push_all(refills.clone()).await?;

@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result};
-use baton_client::Client;
 use baton_proto::v1 as pb;
 use baton_proto::v1::baton_client::BatonClient;
 use baton_proto::v1::hold_request::What;
-use baton_recipes::Service;
+use baton_recipes::Baton;
 use tonic::transport::Channel;
 
 use crate::{contenders, now, wait_until_held, who};
@@ -29,8 +28,8 @@ fn are_found<'a>(
     Ok(turn == turns || found.len() == contenders()? as usize)
 }
 
-pub async fn a_service(client: &Client, name: &str, turns: usize) -> Result<()> {
-    let service = Service::new(client, name)?;
+pub async fn a_service(baton: &Baton, name: &str, turns: usize) -> Result<()> {
+    let service = baton.service(name)?;
     let mut instances = service.instances().await?;
     for turn in 0..=turns {
         let registered = now();

@@ -19,7 +19,7 @@ use baton_proto::v1 as pb;
 use baton_proto::v1::baton_client::BatonClient;
 use baton_proto::v1::hold_request::What;
 use baton_proto::v1::hold_response::Event;
-use baton_recipes::Session;
+use baton_recipes::Baton;
 use rustix::time::{ClockId, clock_gettime};
 use tonic::Streaming;
 use tonic::transport::{Channel, Endpoint};
@@ -41,20 +41,20 @@ async fn main() -> Result<()> {
         return hold(way, endpoints, name, turns, stays).await;
     }
     let client = connect(endpoints.split(','))?;
+    let baton = Baton::builder(&client).ttl(Duration::from_secs(6)).build();
     if way == "service" {
-        return discovery::a_service(&client, name, turns).await;
+        return discovery::a_service(&baton, name, turns).await;
     }
-    let session = Session::open(&client, Duration::from_secs(6)).await?;
     for turn in 0..turns + usize::from(stays) {
         let stays = turn == turns;
         match way.as_str() {
             "mutex" => {
-                let guard = session.mutex(name.as_str()).lock().await?;
+                let guard = baton.mutex(name.as_str()).lock().await?;
                 be_inside(guard.token().get(), stays).await;
                 guard.release().await?;
             }
             "try-lock" => {
-                let mutex = session.mutex(name.as_str());
+                let mutex = baton.mutex(name.as_str());
                 let guard = loop {
                     if let Some(guard) = mutex.try_lock().await? {
                         break guard;
@@ -65,14 +65,14 @@ async fn main() -> Result<()> {
                 guard.release().await?;
             }
             "election" => {
-                let leadership = session.election(name.as_str()).campaign("rust").await?;
+                let leadership = baton.election(name.as_str()).campaign("rust").await?;
                 be_inside(leadership.token().get(), stays).await;
                 leadership.resign().await?;
             }
             _ => bail!("unknown recipe {way}"),
         }
     }
-    session.close().await.context("close the session")
+    baton.shutdown().await.context("close the session")
 }
 
 /// Connects with the TLS settings and credentials in etcdctl's environment variables.
