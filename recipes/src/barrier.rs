@@ -24,11 +24,7 @@ pub struct Barrier {
 }
 
 impl Barrier {
-    /// Returns the barrier with this name. Sends no request.
-    ///
-    /// # Errors
-    /// [`Error::Invalid`] if the name is empty, `baton.recipes`, or under `baton.recipes/`.
-    pub fn new(client: &Client, name: impl Into<String>) -> Result<Self, Error> {
+    pub(crate) fn new(client: &Client, name: impl Into<String>) -> Result<Self, Error> {
         let name = name.into();
         if name.is_empty() {
             return Err(Error::Invalid("barrier name must not be empty".to_owned()));

@@ -79,6 +79,7 @@ struct State {
 
 /// The contents of a [`Cache`] at one revision.
 #[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
 pub struct Snapshot {
     /// Revision of the snapshot.
     pub revision: i64,
@@ -88,6 +89,7 @@ pub struct Snapshot {
 
 /// A batch of changes to a [`Cache`].
 #[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
 pub struct Change {
     /// Revision of the cache after these changes.
     pub revision: i64,
@@ -97,6 +99,7 @@ pub struct Change {
 
 /// The change to one key.
 #[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
 pub struct KeyChange {
     /// The key.
     pub key: Bytes,
@@ -116,11 +119,7 @@ impl fmt::Debug for Cache {
 }
 
 impl Cache {
-    /// Loads all keys under `prefix` and watches them for changes. Include the trailing separator, usually `/`, in the prefix.
-    ///
-    /// # Errors
-    /// See [`Error`]. Once open, a cache never fails: it retries for as long as it exists.
-    pub async fn open(client: &Client, prefix: impl AsRef<[u8]>) -> Result<Self, Error> {
+    pub(crate) async fn open(client: &Client, prefix: impl AsRef<[u8]>) -> Result<Self, Error> {
         let shared = Arc::new(Shared {
             client: client.clone(),
             prefix: Bytes::copy_from_slice(prefix.as_ref()),

@@ -17,9 +17,9 @@ use crate::contention::Contention;
 use crate::dedup::{Lanes, TxnOutcome};
 use crate::name::check_segment;
 use crate::resource::{Recipe, Resource, client_for, explain};
-use crate::session::{Binding, Shared};
+use crate::session::Shared;
 use crate::task::run_detached;
-use crate::{Error, Session, SessionManager};
+use crate::{Baton, Error};
 
 /// How long an addition with an unknown outcome is retried. A busy cluster may forget its request ID after a minute, and would then
 /// apply a retry again.
@@ -35,7 +35,7 @@ pub struct Counter {
 
 #[derive(Debug)]
 struct Inner {
-    binding: Binding,
+    baton: Baton,
     name: String,
     key: Bytes,
     /// Serializes this process's compare-and-swaps, so that only other processes can cause a conflict.
@@ -43,13 +43,22 @@ struct Inner {
     lanes: Lanes,
 }
 
-impl SessionManager {
+impl Baton {
     /// Returns the counter with this name. A new counter starts at 0.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the name is empty or contains a `/`.
     pub fn counter(&self, name: impl AsRef<str>) -> Result<Counter, Error> {
-        Binding::from(self).counter(name)
+        check_segment("counter name", name.as_ref())?;
+        Ok(Counter {
+            inner: Arc::new(Inner {
+                baton: self.clone(),
+                name: name.as_ref().to_owned(),
+                key: counter::key(name.as_ref()),
+                turn: Mutex::new(()),
+                lanes: Lanes::default(),
+            }),
+        })
     }
 
     /// Returns the sequence with this name, which reserves `block` IDs from the server at a time. With a block size of 1, IDs
@@ -59,43 +68,6 @@ impl SessionManager {
     /// # Errors
     /// [`Error::Invalid`] if the name is empty or contains a `/`, or `block` is 0.
     pub fn sequence(&self, name: impl AsRef<str>, block: u32) -> Result<Sequence, Error> {
-        Binding::from(self).sequence(name, block)
-    }
-}
-
-impl Session {
-    /// Like [`SessionManager::counter`], but the result ends with this session.
-    ///
-    /// # Errors
-    /// As [`SessionManager::counter`].
-    pub fn counter(&self, name: impl AsRef<str>) -> Result<Counter, Error> {
-        Binding::from(self).counter(name)
-    }
-
-    /// Like [`SessionManager::sequence`], but the result ends with this session.
-    ///
-    /// # Errors
-    /// As [`SessionManager::sequence`].
-    pub fn sequence(&self, name: impl AsRef<str>, block: u32) -> Result<Sequence, Error> {
-        Binding::from(self).sequence(name, block)
-    }
-}
-
-impl Binding {
-    fn counter(self, name: impl AsRef<str>) -> Result<Counter, Error> {
-        check_segment("counter name", name.as_ref())?;
-        Ok(Counter {
-            inner: Arc::new(Inner {
-                binding: self,
-                name: name.as_ref().to_owned(),
-                key: counter::key(name.as_ref()),
-                turn: Mutex::new(()),
-                lanes: Lanes::default(),
-            }),
-        })
-    }
-
-    fn sequence(self, name: impl AsRef<str>, block: u32) -> Result<Sequence, Error> {
         if block == 0 {
             return Err(Error::Invalid(
                 "sequence batch size must be at least 1, got 0".to_owned(),
@@ -115,7 +87,7 @@ impl Counter {
     /// # Errors
     /// [`Error::Client`] if there is no response, [`Error::Invalid`] if the counter's key holds a non-integer value.
     pub async fn get(&self) -> Result<i64, Error> {
-        let client = client_for(self.inner.binding.client(), self.resource());
+        let client = client_for(self.inner.baton.client(), self.resource());
         let response = client.get(Get::key(&self.inner.key)).await?;
         counter::value(response.kvs.first()).map_err(|error| self.inner.invalid(error))
     }
@@ -132,7 +104,8 @@ impl Counter {
     pub async fn add(&self, much: i64) -> Result<i64, Error> {
         let inner = self.inner.clone();
         let sum = run_detached(async move { inner.add(much).await }).await;
-        sum.map_err(|error| explain(error, self.inner.binding.client(), &self.resource()))
+        sum.map_err(|error| error.naming(&self.inner.name))
+            .map_err(|error| explain(error, self.inner.baton.client(), &self.resource()))
     }
 
     fn resource(&self) -> Resource {
@@ -153,7 +126,7 @@ impl Inner {
     }
 
     async fn add(&self, much: i64) -> Result<i64, Error> {
-        let session = self.binding.session().await?;
+        let session = self.baton.call_session().await?;
         let session = &**session.shared();
         // The RPC treats adding 0 as a read, which would not create the key.
         if much != 0

@@ -18,11 +18,10 @@ use crate::name::check_segment;
 use crate::resource::{Recipe, Resource, explain};
 use crate::response::revision;
 use crate::retry::{Backoff, is_transient, is_transient_watch, watch_failure};
-use crate::session::Binding;
 use crate::session::Shared;
 use crate::session::{Period, Running};
 use crate::task::run_detached;
-use crate::{Error, Lost, Session, SessionManager};
+use crate::{Baton, Error, Lost, Session};
 
 /// A barrier that synchronizes the start and the end of a computation: members enter once all have arrived, and continue once all
 /// have left.
@@ -36,7 +35,7 @@ use crate::{Error, Lost, Session, SessionManager};
 /// Cheap to clone. A session is one member at a time: while it is inside, a second [`enter`](Self::enter) waits.
 #[derive(Clone)]
 pub struct DoubleBarrier {
-    binding: Binding,
+    baton: Baton,
     name: String,
     members: Members,
     me: String,
@@ -191,7 +190,7 @@ fn missing(absent: &[String], here: usize, size: usize) -> String {
     }
 }
 
-impl SessionManager {
+impl Baton {
     /// Returns a barrier that `members` enter and leave together. `me` is this member's name, which must be unique and stable
     /// across restarts.
     ///
@@ -204,37 +203,11 @@ impl SessionManager {
         members: impl Into<Members>,
         me: impl Into<String>,
     ) -> Result<DoubleBarrier, Error> {
-        Binding::from(self).double_barrier(name, members, me)
-    }
-}
-
-impl Session {
-    /// Like [`SessionManager::double_barrier`], but the result ends with this session.
-    ///
-    /// # Errors
-    /// As [`SessionManager::double_barrier`].
-    pub fn double_barrier(
-        &self,
-        name: impl Into<String>,
-        members: impl Into<Members>,
-        me: impl Into<String>,
-    ) -> Result<DoubleBarrier, Error> {
-        Binding::from(self).double_barrier(name, members, me)
-    }
-}
-
-impl Binding {
-    fn double_barrier(
-        self,
-        name: impl Into<String>,
-        members: impl Into<Members>,
-        me: impl Into<String>,
-    ) -> Result<DoubleBarrier, Error> {
         let (name, members, me) = (name.into(), members.into(), me.into());
         check_segment("double barrier name", &name)?;
         members.check(&me)?;
         Ok(DoubleBarrier {
-            binding: self,
+            baton: self.clone(),
             name,
             members,
             me,
@@ -260,18 +233,22 @@ impl DoubleBarrier {
     /// # Errors
     /// See [`EnterError`]. While the server is unreachable, the call keeps waiting for as long as the session lives.
     pub async fn enter(&self) -> Result<Inside, EnterError> {
-        self.enter_with(&self.bind().await?).await
+        let entered = async { self.enter_with(&self.bind().await?).await };
+        entered.await.map_err(|error| self.explain(error))
     }
 
     /// Names the barrier in an error.
-    fn explain(&self, error: Error) -> Error {
+    fn explain(&self, error: EnterError) -> EnterError {
+        let EnterError::Recipe(error) = error else {
+            return error;
+        };
         let resource = Resource::new(Recipe::DoubleBarrier, &self.name);
-        explain(error, self.binding.client(), &resource)
+        explain(error.naming(&self.name), self.baton.client(), &resource).into()
     }
 
     async fn bind(&self) -> Result<Arc<Inner>, Error> {
         Ok(Arc::new(Inner {
-            session: self.binding.session().await?,
+            session: self.baton.call_session().await?,
             name: self.name.clone(),
             layout: Layout::new(&self.name),
             members: self.members.clone(),
@@ -286,8 +263,7 @@ impl DoubleBarrier {
         let mut key = MemberKey::new(inner.clone()).await?;
         let mut backoff = Backoff::new();
         loop {
-            let read = inner.read(self.lists_members).await;
-            let (mut state, mut seen) = read.map_err(|error| self.explain(error))?;
+            let (mut state, mut seen) = inner.read(self.lists_members).await?;
             if !self.lists_members && state.needs_roster(&inner.me, session.id.lease()) {
                 (state, seen) = inner.read(true).await?;
             }
@@ -358,8 +334,13 @@ impl DoubleBarrier {
     /// # Errors
     /// The same as [`enter`](Self::enter), and [`EnterError::TimedOut`].
     pub async fn enter_within(&self, limit: Duration) -> Result<Inside, EnterError> {
+        let entered = self.enter_in_time(limit).await;
+        entered.map_err(|error| self.explain(error))
+    }
+
+    async fn enter_in_time(&self, limit: Duration) -> Result<Inside, EnterError> {
         let deadline = Some(Deadline::after(limit));
-        let inner = &Deadline::bound(deadline, self.binding.client(), self.bind()).await?;
+        let inner = &Deadline::bound(deadline, self.baton.client(), self.bind()).await?;
         tokio::select! {
             biased;
             entered = self.enter_with(inner) => return entered,
@@ -437,6 +418,11 @@ impl Inside {
     /// # Errors
     /// [`Error::Lost`] if the session ended, [`Error::Client`] if the server rejects a request.
     pub async fn leave(mut self) -> Result<(), Error> {
+        let left = self.leave_together().await;
+        left.map_err(|error| error.naming(&self.key.inner.name))
+    }
+
+    async fn leave_together(&mut self) -> Result<(), Error> {
         let inner = self.key.inner.clone();
         let session = inner.session.shared();
         let (layout, me) = (&inner.layout, &inner.me);
@@ -486,7 +472,7 @@ impl MemberKey {
         let mut lost = session.lost();
         let turn = tokio::select! {
             biased;
-            reason = &mut lost => return Err(Error::Lost(reason)),
+            reason = &mut lost => return Err(Error::lost(reason)),
             turn = turns.acquire_owned() => turn.ok(),
         };
         Ok(Self {

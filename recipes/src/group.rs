@@ -13,13 +13,13 @@ use crate::directory;
 use crate::name::{check_path, check_segment};
 use crate::presence::{Listing, Presence};
 use crate::resource::{Recipe, Resource, client_for};
-use crate::{Cache, Changes, Error, KeyChange};
+use crate::{Baton, Cache, Changes, Error, KeyChange};
 
 /// A group of processes that can list and watch each other.
 ///
 /// Each member has the key `name/member`, attached to a lease that its process keeps alive.
 ///
-/// Created by [`Baton::group`](crate::Baton::group). Cheap to clone.
+/// Created by [`Baton::group`]. Cheap to clone.
 ///
 /// ```
 /// use baton_recipes::{Baton, Error, MemberEvent};
@@ -34,6 +34,7 @@ use crate::{Cache, Changes, Error, KeyChange};
 ///             MemberEvent::Joined { member, .. } => println!("{member} is there"),
 ///             MemberEvent::Updated { member, value } => println!("{member} says {value:?}"),
 ///             MemberEvent::Left { member } => println!("{member} is gone"),
+///             _ => {}
 ///         }
 ///     }
 ///     println!("{} members", members.all().len());
@@ -42,21 +43,19 @@ use crate::{Cache, Changes, Error, KeyChange};
 /// ```
 #[derive(Clone, Debug)]
 pub struct Group {
+    baton: Baton,
     client: Client,
     name: String,
     ttl: Duration,
 }
 
 impl Group {
-    /// Returns the group with this name, such as `groups/workers`. Sends no request.
-    ///
-    /// # Errors
-    /// [`Error::Invalid`] if the name is empty, ends with a `/`, or is `baton.recipes` or under `baton.recipes/`.
-    pub fn new(client: &Client, name: impl Into<String>) -> Result<Self, Error> {
+    pub(crate) fn new(baton: &Baton, name: impl Into<String>) -> Result<Self, Error> {
         let name = name.into();
         check_path("group name", &name)?;
         Ok(Self {
-            client: client_for(client, Resource::new(Recipe::Group, &name)),
+            baton: baton.clone(),
+            client: client_for(baton.client(), Resource::new(Recipe::Group, &name)),
             name,
             ttl: Duration::from_secs(10),
         })
@@ -76,8 +75,8 @@ impl Group {
     }
 
     /// Joins the group as `member`, publishing `value`, and returns once the member's key is written. The member stays until you
-    /// [leave](Membership::leave) or drop the membership. If its key is deleted or its lease expires, the member rejoins as soon as a
-    /// server is reachable.
+    /// [leave](Membership::leave), drop the membership or shut the handle down. If its key is deleted
+    /// or its lease expires, the member rejoins as soon as a server is reachable.
     ///
     /// Use a name that is stable across restarts, so that a restarted member is not listed twice. If two processes use the same
     /// name concurrently, the later one replaces the earlier one, which rejoins when the later one has left.
@@ -92,7 +91,8 @@ impl Group {
         let key = discovery::key(&self.name, member);
         let value = Bytes::copy_from_slice(value.as_ref());
         let what = format!("member {member:?} of group {:?}", self.name);
-        let presence = Presence::begin(&self.client, key, what, value, self.ttl).await?;
+        let presence =
+            Presence::begin(&self.baton, &self.client, key, what, value, self.ttl).await?;
         Ok(Membership { presence })
     }
 
@@ -171,6 +171,7 @@ impl Membership {
 
 /// A change in a group's membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum MemberEvent {
     /// A member joined. The first batch of events reports every existing member as joined.
     Joined {

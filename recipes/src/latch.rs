@@ -25,12 +25,7 @@ pub struct CountdownLatch {
 }
 
 impl CountdownLatch {
-    /// Returns the latch with this name, which opens after `count` arrivals. All clients must use the same count. Sends no
-    /// request.
-    ///
-    /// # Errors
-    /// [`Error::Invalid`] if the name is empty or contains a `/`.
-    pub fn new(client: &Client, name: impl Into<String>, count: u32) -> Result<Self, Error> {
+    pub(crate) fn new(client: &Client, name: impl Into<String>, count: u32) -> Result<Self, Error> {
         let name = name.into();
         check_segment("latch name", &name)?;
         Ok(Self {

@@ -33,6 +33,7 @@ const RESPONSE_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug)]
 pub struct RateLimiter {
     client: Client,
+    name: String,
     key: Bytes,
     rate: Rate,
     shared: Arc<Shared>,
@@ -63,12 +64,7 @@ fn invalid(error: RateError) -> Error {
 }
 
 impl RateLimiter {
-    /// Returns a limiter that allows `permits` permits in each period `per`. The [burst](Self::burst) size defaults to `permits`.
-    /// All clients must use the same rate.
-    ///
-    /// # Errors
-    /// [`Error::Invalid`] if the name is empty, `permits` is 0, or `per / permits` is zero.
-    pub fn new(
+    pub(crate) fn new(
         client: &Client,
         name: impl AsRef<str>,
         permits: u32,
@@ -80,6 +76,7 @@ impl RateLimiter {
         }
         Ok(Self {
             client: client_for(client, Resource::new(Recipe::Rate, name)),
+            name: name.to_owned(),
             key: rate_limiter::key(name),
             rate: Rate::new(permits, per).map_err(invalid)?,
             shared: Arc::default(),
@@ -128,7 +125,8 @@ impl RateLimiter {
         let acquire = self.acquire_by(permits, Instant::now().checked_add(timeout));
         let limit = timeout.saturating_add(ALLOWANCE).max(RESPONSE_TIMEOUT_MIN);
         let is_acquired = within(limit, &self.client, acquire).await?;
-        is_acquired.then_some(()).ok_or(Error::TimedOut(timeout))
+        let timed_out = || Error::timed_out().naming(&self.name);
+        is_acquired.then_some(()).ok_or_else(timed_out)
     }
 
     /// Acquires a permit if one is available now, and returns whether it did.

@@ -13,45 +13,28 @@ use crate::hold::Kind;
 use crate::name::check_segment;
 use crate::resource::{Recipe, Resource, client_for};
 use crate::retry::is_transient;
-use crate::session::Binding;
-use crate::{Acquire, Error, Grant, MutexGuard, Name, Session, SessionManager};
+use crate::{Acquire, Baton, Error, Grant, MutexGuard, Name};
 
 /// A one-time task, such as a migration. The first caller runs it; the other callers wait and receive its result.
 ///
 /// Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct RunOnce {
-    binding: Binding,
+    baton: Baton,
     name: String,
     timeout: Option<Duration>,
 }
 
-impl SessionManager {
+impl Baton {
     /// Returns the one-time task with this name.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the name is empty or contains a `/`.
     pub fn run_once(&self, name: impl Into<String>) -> Result<RunOnce, Error> {
-        Binding::from(self).run_once(name)
-    }
-}
-
-impl Session {
-    /// Like [`SessionManager::run_once`], but the result ends with this session.
-    ///
-    /// # Errors
-    /// As [`SessionManager::run_once`].
-    pub fn run_once(&self, name: impl Into<String>) -> Result<RunOnce, Error> {
-        Binding::from(self).run_once(name)
-    }
-}
-
-impl Binding {
-    fn run_once(self, name: impl Into<String>) -> Result<RunOnce, Error> {
         let name = name.into();
         check_segment("task name", &name)?;
         Ok(RunOnce {
-            binding: self,
+            baton: self.clone(),
             name,
             timeout: None,
         })
@@ -60,10 +43,7 @@ impl Binding {
 
 impl RunOnce {
     fn client(&self) -> baton_client::Client {
-        client_for(
-            self.binding.client(),
-            Resource::new(Recipe::Once, &self.name),
-        )
+        client_for(self.baton.client(), Resource::new(Recipe::Once, &self.name))
     }
 
     /// Returns the name.
@@ -102,44 +82,57 @@ impl RunOnce {
     ///
     /// A caller that was waiting when the task completed gets the result, even if the result is [forgotten](Self::forget) at once.
     ///
-    /// Dropping the future drops `work` and lets the next waiter start.
+    /// Dropping the future drops `work`. The next waiter starts once no clone of the grant is left.
     ///
     /// # Errors
-    /// The error of `work`; [`Error::Lost`] if the session ended before the task completed; [`Error::Client`] if a request fails.
-    pub async fn run<F, T, E>(&self, work: impl FnOnce(Grant) -> F) -> Result<Bytes, E>
+    /// The error of `work`, as for [a lock's block](Acquire::with); [`Error::Lost`] if the session ended before the task completed; [`Error::Client`] if a request fails.
+    pub async fn run<F, T>(&self, work: impl FnOnce(Grant) -> F) -> Result<Bytes, Error>
     where
-        F: Future<Output = Result<T, E>>,
+        F: Future<Output = anyhow::Result<T>>,
         T: AsRef<[u8]>,
-        E: From<Error>,
     {
         let deadline = self.timeout.map(Deadline::after);
-        if let Some(result) =
-            Deadline::bound(deadline, self.binding.client(), self.result()).await?
-        {
-            return Ok(result);
-        }
-        let turn = self.acquire().until(deadline).await?;
-        self.run_locked(turn, deadline, work).await
+        let run = async {
+            if let Some(result) =
+                Deadline::bound(deadline, self.baton.client(), self.result()).await?
+            {
+                return Ok(result);
+            }
+            let turn = self.acquire().until(deadline).await?;
+            self.run_locked(turn, deadline, work).await
+        };
+        run.await.map_err(|error| self.named(error))
     }
 
     /// Like [`run`](Self::run), but returns `None` instead of waiting if another caller is running the task.
     ///
     /// # Errors
     /// As [`run`](Self::run).
-    pub async fn try_run<F, T, E>(&self, work: impl FnOnce(Grant) -> F) -> Result<Option<Bytes>, E>
+    pub async fn try_run<F, T>(&self, work: impl FnOnce(Grant) -> F) -> Result<Option<Bytes>, Error>
     where
-        F: Future<Output = Result<T, E>>,
+        F: Future<Output = anyhow::Result<T>>,
         T: AsRef<[u8]>,
-        E: From<Error>,
     {
         if let Some(result) = self.result().await? {
             return Ok(Some(result));
         }
-        let Some(hold) = self.acquire().hold_if_free().await? else {
-            return Ok(None);
+        let run = async {
+            let Some(hold) = self.acquire().hold_if_free().await? else {
+                return Ok(None);
+            };
+            self.run_locked(hold.into(), None, work).await.map(Some)
         };
-        let result = self.run_locked(MutexGuard::from(hold), None, work).await?;
-        Ok(Some(result))
+        run.await.map_err(|error| self.named(error))
+    }
+
+    /// Names the task in an error, in place of its internal lock.
+    fn named(&self, mut error: Error) -> Error {
+        if let Error::Lost { name, .. } | Error::TimedOut { name } = &mut error
+            && name == self.lock().as_str()
+        {
+            name.clear();
+        }
+        error.naming(&self.name)
     }
 
     fn lock(&self) -> Name {
@@ -147,29 +140,29 @@ impl RunOnce {
     }
 
     fn acquire(&self) -> Acquire<MutexGuard> {
-        Acquire::new(self.binding.clone(), &self.lock(), Kind::Once)
+        Acquire::new(self.baton.clone(), &self.lock(), Kind::Once)
     }
 
     /// Runs `work` under the task's lock and stores its result.
-    async fn run_locked<F, T, E>(
+    async fn run_locked<F, T>(
         &self,
         turn: MutexGuard,
         deadline: Option<Deadline>,
         work: impl FnOnce(Grant) -> F,
-    ) -> Result<Bytes, E>
+    ) -> Result<Bytes, Error>
     where
-        F: Future<Output = Result<T, E>>,
+        F: Future<Output = anyhow::Result<T>>,
         T: AsRef<[u8]>,
-        E: From<Error>,
     {
         let _running = turn.begin_work()?;
         let completed = self.completed_during_wait(&turn);
-        if let Some(result) = Deadline::bound(deadline, self.binding.client(), completed).await? {
+        if let Some(result) = Deadline::bound(deadline, self.baton.client(), completed).await? {
             return Ok(result);
         }
         let result = turn
             .enclose(Vec::new(), work(turn.grant().clone()))
-            .await??;
+            .await?
+            .map_err(Error::of_application)?;
         let result = Bytes::copy_from_slice(result.as_ref());
         let session = turn.session().shared();
         let key = run_once::result_key(&self.name);
@@ -192,7 +185,7 @@ impl RunOnce {
         let lock = self.lock();
         let forgotten = tokio::select! {
             biased;
-            reason = turn.lost() => return Err(Error::Lost(reason)),
+            reason = turn.lost() => return Err(Error::lost(reason)),
             forgotten = self.forgotten_result(&lock, turn.token().revision()) => forgotten,
         };
         match forgotten {

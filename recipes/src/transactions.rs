@@ -15,8 +15,7 @@ use parking_lot::Mutex as Lock;
 
 use crate::dedup::{Lanes, TxnOutcome};
 use crate::response::revision;
-use crate::session::Binding;
-use crate::{Error, Session, SessionManager};
+use crate::{Baton, Error};
 
 /// Initial upper bound of the jittered backoff between attempts. The bound doubles after each attempt.
 const PAUSE_FIRST: Duration = Duration::from_millis(2);
@@ -27,7 +26,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// Cheap to clone. Reuse one runner for all transactions.
 #[derive(Clone)]
 pub struct Transactions {
-    binding: Binding,
+    baton: Baton,
     lanes: Arc<Lanes>,
     tries: u32,
 }
@@ -35,30 +34,17 @@ pub struct Transactions {
 impl std::fmt::Debug for Transactions {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Transactions")
-            .field("session", &self.binding)
+            .field("baton", &self.baton)
             .field("tries", &self.tries)
             .finish_non_exhaustive()
     }
 }
 
-impl SessionManager {
+impl Baton {
     /// Returns a runner of optimistic read-modify-write transactions.
     pub fn transactions(&self) -> Transactions {
-        Binding::from(self).transactions()
-    }
-}
-
-impl Session {
-    /// Like [`SessionManager::transactions`], but the result ends with this session.
-    pub fn transactions(&self) -> Transactions {
-        Binding::from(self).transactions()
-    }
-}
-
-impl Binding {
-    fn transactions(self) -> Transactions {
         Transactions {
-            binding: self,
+            baton: self.clone(),
             lanes: Arc::default(),
             tries: 50,
         }
@@ -77,40 +63,42 @@ impl Transactions {
     /// `work` runs again after a backoff, so any other side effects of `work` must be idempotent. If `work` fails, nothing is
     /// written and its error is returned.
     ///
-    /// A transaction commits at most once, even if responses are lost.
+    /// Each attempt runs a clone of `work`. A transaction commits at most once, even if responses
+    /// are lost.
     ///
     /// If the future is dropped during the commit, the outcome is unknown.
     ///
     /// ```no_run
     /// # async fn example(baton: baton_recipes::Baton) -> Result<(), baton_recipes::Error> {
-    /// let transactions = baton.transactions();
-    /// let count = transactions.run(|txn| async move {
-    ///     let count = txn.get("visits").await?;
-    ///     let count = count.and_then(|it| std::str::from_utf8(&it).ok()?.parse().ok()).unwrap_or(0);
+    /// let count = baton.transactions().run(async |txn| {
+    ///     let count: u64 = match txn.get("visits").await? {
+    ///         Some(stored) => std::str::from_utf8(&stored)?.parse()?,
+    ///         None => 0,
+    ///     };
     ///     txn.put("visits", (count + 1).to_string());
-    ///     Ok::<u64, baton_recipes::Error>(count + 1)
-    /// });
-    /// println!("visit number {}", count.await?);
+    ///     Ok(count + 1)
+    /// }).await?;
+    /// println!("visit number {count}");
     /// # Ok(())
     /// # }
     /// ```
     ///
     /// # Errors
-    /// The error of `work`, or one of these, converted through `From`: [`Error::Contended`] after too many attempts, or
+    /// The error of `work`, as for [a lock's block](crate::Acquire::with). [`Error::Contended`] after too many attempts, or
     /// [`Error::Lost`] if the session has ended; nothing was written in either case. [`Error::Client`] if the server rejects the
     /// request, or if the session ended before the outcome was known; [`Error::outcome`] distinguishes the two.
-    pub async fn run<T, E, F>(&self, mut work: impl FnMut(Transaction) -> F) -> Result<T, E>
+    pub async fn run<F, T>(&self, work: impl FnOnce(Transaction) -> F + Clone) -> Result<T, Error>
     where
-        F: Future<Output = Result<T, E>>,
-        E: From<Error>,
+        // Not `AsyncFnMut`, whose future the compiler cannot prove to be `Send`.
+        F: Future<Output = anyhow::Result<T>>,
     {
         let mut longest = PAUSE_FIRST;
         for _ in 0..self.tries {
-            let transaction = Transaction::new(self.binding.client());
-            let result = work(transaction.clone()).await;
+            let transaction = Transaction::new(self.baton.client());
+            let result = work.clone()(transaction.clone()).await;
             let steps = std::mem::take(&mut *transaction.steps.lock());
             if !steps.is_outdated {
-                let value = result?;
+                let value = result.map_err(Error::of_application)?;
                 if self.commit(steps).await? {
                     return Ok(value);
                 }
@@ -119,7 +107,7 @@ impl Transactions {
             tokio::time::sleep(longest * random / 1000).await;
             longest = (longest * 2).min(PAUSE_MAX);
         }
-        Err(Error::Contended { tries: self.tries }.into())
+        Err(Error::Contended { tries: self.tries })
     }
 
     /// Returns whether the transaction committed.
@@ -142,7 +130,7 @@ impl Transactions {
                 None => Op::from(Delete::key(key)),
             });
         }
-        let session = self.binding.session().await?;
+        let session = self.baton.call_session().await?;
         let done = self.lanes.run(session.shared(), txn, false).await?;
         Ok(matches!(done, TxnOutcome::Done(_)))
     }

@@ -99,6 +99,19 @@ impl<T> Clone for Config<T> {
 }
 
 impl<T> ConfigBuilder<T> {
+    pub(crate) fn new(client: &Client, prefix: impl Into<String>) -> Self {
+        let prefix = prefix.into();
+        let resource = Resource::config(&prefix);
+        Self {
+            client: resource.map_or_else(|| client.clone(), |it| client_for(client, it)),
+            source: Source {
+                prefix,
+                check: None,
+                last_good: None,
+            },
+        }
+    }
+
     /// Sets a validator. A configuration for which it returns an error is rejected, and the error is logged and reported by
     /// [`Config::fault`]. Once the configuration is open, a panic counts as an error.
     pub fn check<E: fmt::Display>(
@@ -175,30 +188,6 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
             seen,
             _task: Arc::new(task),
         })
-    }
-}
-
-impl<T: DeserializeOwned + Send + Sync + 'static> Config<T> {
-    /// Loads the configuration under this prefix, such as `config/mail/`, and watches for changes.
-    ///
-    /// # Errors
-    /// The same as [`ConfigBuilder::open`].
-    pub async fn open(client: &Client, prefix: impl Into<String>) -> Result<Self, Error> {
-        Self::builder(client, prefix).open().await
-    }
-
-    /// Returns a builder for the configuration under this prefix.
-    pub fn builder(client: &Client, prefix: impl Into<String>) -> ConfigBuilder<T> {
-        let prefix = prefix.into();
-        let resource = Resource::config(&prefix);
-        ConfigBuilder {
-            client: resource.map_or_else(|| client.clone(), |it| client_for(client, it)),
-            source: Source {
-                prefix,
-                check: None,
-                last_good: None,
-            },
-        }
     }
 }
 

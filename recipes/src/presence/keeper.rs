@@ -16,6 +16,7 @@ use baton_recipes_core::txn::response::pairs;
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot, watch};
 
+use crate::Baton;
 use crate::response::revision;
 use crate::retry::{Backoff, OUTAGE, is_transient};
 use crate::session::revoke;
@@ -37,6 +38,8 @@ pub enum Listing {
     Restoring,
     /// Another process has registered with the same ID. The key is written again when that registration ends.
     Replaced,
+    /// The registration has ended, or its handle was shut down.
+    Closed,
 }
 
 /// The value of an ephemeral key.
@@ -138,10 +141,17 @@ impl<C: Content> Keeper<C> {
         (keeper, receiver)
     }
 
-    pub(super) async fn run(mut self, mut commands: mpsc::UnboundedReceiver<Command<C>>) {
+    /// Keeps the key until it is ended. `running` delays the handle's shutdown.
+    pub(super) async fn run(
+        mut self,
+        baton: Baton,
+        running: impl Send,
+        mut commands: mpsc::UnboundedReceiver<Command<C>>,
+    ) {
         let reply = loop {
             tokio::select! {
                 biased;
+                () = baton.closed() => break None,
                 command = commands.recv() => match command {
                     Some(Command::Update(change, reply)) => {
                         change(&mut self.content);
@@ -155,13 +165,23 @@ impl<C: Content> Keeper<C> {
             }
         };
         self.watcher = None;
+        self.waiting.clear();
+        self.set_listing(Listing::Closed);
         let over = BootInstant::now().plus(self.granted_ttl);
         let ended = match self.lease {
             Some(lease) => revoke(&self.client, lease, over).await,
             None => Ok(()),
         };
+        drop(running);
         if let Some(reply) = reply {
             let _ = reply.send(ended);
+            return;
+        }
+        // An owner that ends the key after the shutdown gets the shutdown's result.
+        while let Some(command) = commands.recv().await {
+            if let Command::End(reply) = command {
+                let _ = reply.send(ended.clone());
+            }
         }
     }
 

@@ -11,14 +11,15 @@ use std::time::Duration;
 use baton_client::{Client, Error as ClientError};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::{Error, LossReason};
+use crate::{Baton, Error, LossReason};
 use keeper::{Command, Keeper};
 
 pub(crate) use keeper::Content;
 pub use keeper::Listing;
 
-/// An ephemeral key that exists until a handle ends it or all handles are dropped.
+/// An ephemeral key that exists until it is ended, all clones are dropped, or the handle shuts down.
 pub(crate) struct Presence<C> {
+    key: String,
     commands: mpsc::UnboundedSender<Command<C>>,
     /// The wrapper keeps the public guards unwind safe. Only the keeper's task writes the value.
     listing: AssertUnwindSafe<watch::Receiver<Listing>>,
@@ -27,6 +28,7 @@ pub(crate) struct Presence<C> {
 impl<C> Clone for Presence<C> {
     fn clone(&self) -> Self {
         Self {
+            key: self.key.clone(),
             commands: self.commands.clone(),
             listing: AssertUnwindSafe(self.listing.0.clone()),
         }
@@ -36,18 +38,27 @@ impl<C> Clone for Presence<C> {
 impl<C: Content> Presence<C> {
     /// Returns once the key is written. Dropping the future early deletes the key. `what` describes the owner in the log.
     pub(crate) async fn begin(
+        baton: &Baton,
         client: &Client,
         key: String,
         what: String,
         content: C,
         ttl: Duration,
     ) -> Result<Self, Error> {
+        let running = baton.delay_shutdown();
+        if baton.is_closed() {
+            return Err(Error::lost(LossReason::Closed).naming(&key));
+        }
         let (commands, receiver) = mpsc::unbounded_channel();
-        let (keeper, listing) = Keeper::new(client.clone(), key, what, content, ttl);
+        let (keeper, listing) = Keeper::new(client.clone(), key.clone(), what, content, ttl);
         let listing = AssertUnwindSafe(listing);
-        let presence = Self { commands, listing };
+        let presence = Self {
+            key,
+            commands,
+            listing,
+        };
         let written = presence.update(|_| {});
-        tokio::spawn(keeper.run(receiver));
+        baton.spawn(keeper.run(baton.clone(), running, receiver));
         written.await?;
         Ok(presence)
     }
@@ -63,21 +74,25 @@ impl<C: Content> Presence<C> {
     ) -> impl Future<Output = Result<(), Error>> + use<C, F> {
         let (reply, response) = oneshot::channel();
         let _ = self.commands.send(Command::Update(Box::new(change), reply));
-        await_reply(response)
+        await_reply(self.key.clone(), response)
     }
 
     /// Revokes the lease, and returns once the key is deleted.
     pub(crate) async fn end(self) -> Result<(), Error> {
         let (reply, response) = oneshot::channel();
         let _ = self.commands.send(Command::End(reply));
-        await_reply(response).await
+        await_reply(self.key.clone(), response).await
     }
 }
 
-async fn await_reply(response: oneshot::Receiver<Result<(), ClientError>>) -> Result<(), Error> {
-    // The keeper task drops a reply channel only if the runtime shuts down.
-    let response = response
-        .await
-        .map_err(|_| Error::Lost(LossReason::Closed))?;
+async fn await_reply(
+    key: String,
+    response: oneshot::Receiver<Result<(), ClientError>>,
+) -> Result<(), Error> {
+    // The keeper task drops a reply channel only after the handle's shutdown.
+    let response = response.await.map_err(|_| Error::Lost {
+        name: key,
+        reason: LossReason::Closed,
+    })?;
     Ok(response?)
 }

@@ -13,9 +13,9 @@ use baton_client::pb::compare::CompareResult;
 use baton_client::{Client, Compare, Get, Put, Txn};
 use baton_recipes_core::discovery::{self, Record};
 
-use crate::Error;
 use crate::name::check_path;
 use crate::resource::{Recipe, Resource, client_for};
+use crate::{Baton, Error};
 
 pub use changes::{InstanceChange, InstanceChanges};
 pub use health::HealthCheck;
@@ -29,24 +29,22 @@ pub use registration::Registration;
 /// instances, and this type discovers instances that Go programs register. A nested name, such as `name/admin`, is a separate
 /// service.
 ///
-/// Created by [`Baton::service`](crate::Baton::service). Cheap to clone.
+/// Created by [`Baton::service`]. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Service {
+    baton: Baton,
     client: Client,
     name: String,
     ttl: Duration,
 }
 
 impl Service {
-    /// Returns the service with this name, such as `services/mail`. Sends no request.
-    ///
-    /// # Errors
-    /// [`Error::Invalid`] if the name is empty, ends with a `/`, or is `baton.recipes` or under `baton.recipes/`.
-    pub fn new(client: &Client, name: impl Into<String>) -> Result<Self, Error> {
+    pub(crate) fn new(baton: &Baton, name: impl Into<String>) -> Result<Self, Error> {
         let name = name.into();
         check_path("service name", &name)?;
         Ok(Self {
-            client: client_for(client, Resource::new(Recipe::Service, &name)),
+            baton: baton.clone(),
+            client: client_for(baton.client(), Resource::new(Recipe::Service, &name)),
             name,
             ttl: Duration::from_secs(10),
         })
@@ -66,8 +64,9 @@ impl Service {
     }
 
     /// Registers an [`Instance`] or a plain address, and returns once it is discoverable. The instance stays registered until you
-    /// [deregister](Registration::deregister) it or drop the registration. If its key is deleted or its lease expires, the instance
-    /// is registered again as soon as a server is reachable.
+    /// [deregister](Registration::deregister) it, drop the registration or shut the handle down. If
+    /// its key is deleted or its lease expires, the instance is registered again as soon as a server
+    /// is reachable.
     ///
     /// An instance replaces any other with the same ID, which defaults to the address, and inherits its
     /// [drain](Self::set_status). A process that restarts after a crash is therefore not listed twice. If the replaced process is
@@ -79,7 +78,7 @@ impl Service {
     /// [`Error::Invalid`] if the ID or the address is empty, [`Error::Client`] if the server rejects the request. The call
     /// keeps waiting while no server is reachable; for a timeout, use `tokio::time::timeout`.
     pub async fn register(&self, instance: impl Into<Instance>) -> Result<Registration, Error> {
-        Registration::begin(&self.client, &self.name, self.ttl, instance.into(), None).await
+        Registration::begin(self, instance.into(), None).await
     }
 
     /// Like [`register`](Self::register), but the instance is ready only while `check` passes. It starts as
@@ -94,7 +93,7 @@ impl Service {
     ) -> Result<Registration, Error> {
         check.validate()?;
         let instance = instance.into();
-        Registration::begin(&self.client, &self.name, self.ttl, instance, Some(check)).await
+        Registration::begin(self, instance, Some(check)).await
     }
 
     /// Sets the status of a registered instance, which may belong to another process. Returns false if no instance has this ID.

@@ -1,13 +1,11 @@
 //! The registration of an instance. Its stored status combines the owner's status, its health check and an operator's drain.
 
-use std::time::Duration;
-
-use baton_client::Client;
 use baton_recipes_core::discovery::{self, Record, Status as Stored};
 use bytes::Bytes;
 use parking_lot::Mutex as Lock;
 use tokio::sync::watch;
 
+use super::Service;
 use super::health::HealthCheck;
 use super::instance::{Instance, Status};
 use crate::Error;
@@ -40,12 +38,16 @@ pub(super) fn check_id(id: &str) -> Result<(), Error> {
 
 impl Registration {
     pub(super) async fn begin(
-        client: &Client,
-        service: &str,
-        ttl: Duration,
+        service: &Service,
         instance: Instance,
         check: Option<HealthCheck>,
     ) -> Result<Self, Error> {
+        let Service {
+            baton,
+            client,
+            name: service,
+            ttl,
+        } = service;
         let published = Published {
             record: instance.record()?,
             is_healthy: check.is_none(),
@@ -61,12 +63,20 @@ impl Registration {
         }
         let key = discovery::instance_key(service, &instance.id);
         let what = format!("instance {:?} of service {service:?}", instance.id);
-        let presence = Presence::begin(client, key, what.clone(), published, ttl).await?;
+        let presence = Presence::begin(baton, client, key, what.clone(), published, *ttl).await?;
         let health_check = check.map(|check| {
-            let presence = presence.clone();
-            Task::spawn(check.run(what, move |is_healthy| {
+            let (presence, baton) = (presence.clone(), baton.clone());
+            let probing = check.run(what, move |is_healthy| {
                 drop(presence.update(move |it| it.is_healthy = is_healthy));
-            }))
+            });
+            // The probe is the application's code, so it stays off the handle's thread.
+            Task::spawn(async move {
+                tokio::select! {
+                    biased;
+                    () = baton.closed() => {}
+                    () = probing => {}
+                }
+            })
         });
         Ok(Self {
             presence,

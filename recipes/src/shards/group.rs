@@ -5,24 +5,19 @@ use baton_client::{Client, v1};
 use baton_recipes_core::shards::{Keys, check_worker_id};
 
 use super::info::{ShardConfig, ShardGroupInfo, ShardOwner};
-use crate::{Error, Session, SessionBuilder};
+use crate::{Baton, Error};
 
 /// A set of shards, each of which the server assigns to one [worker](Self::worker). Needs a Baton server.
 ///
 /// ```no_run
-/// use baton_recipes::{Error, Shard, ShardConfig};
-///
-/// async fn process(shard: Shard) -> Result<(), Error> {
+/// # async fn example(baton: baton_recipes::Baton) -> Result<(), baton_recipes::Error> {
+/// let shards = baton_recipes::ShardConfig::count(64);
+/// baton.shard_group("orders")?.worker().create(shards).work(async |shard| {
 ///     println!("working on shard {} with token {}", shard.id(), shard.token());
 ///     shard.stopping().await;
 ///     shard.put(format!("checkpoints/{}", shard.id()), "42").await?; // fenced
 ///     Ok(())
-/// }
-///
-/// # async fn example(baton: baton_recipes::Baton) -> Result<(), Error> {
-/// let group = baton.shard_group("orders")?;
-/// let shutdown = async { tokio::signal::ctrl_c().await.expect("cannot handle SIGINT") };
-/// group.worker().create(ShardConfig::count(64)).run(process, shutdown).await
+/// }).await
 /// # }
 /// ```
 ///
@@ -30,34 +25,23 @@ use crate::{Error, Session, SessionBuilder};
 /// on etcd, or on a cluster that is too old for this client.
 #[derive(Clone, Debug)]
 pub struct ShardGroup {
-    pub(super) client: Client,
+    pub(super) baton: Baton,
     pub(super) keys: Keys,
-    /// The default options of the workers' sessions.
-    pub(super) sessions: SessionBuilder,
 }
 
 impl ShardGroup {
-    /// Returns a handle to the group `name`. Sends no request.
-    ///
-    /// # Errors
-    /// [`Error::Invalid`] if the name is empty, too long, or contains `/`.
-    pub fn new(client: &Client, name: impl AsRef<str>) -> Result<Self, Error> {
+    pub(crate) fn new(baton: &Baton, name: &str) -> Result<Self, Error> {
         Ok(Self {
-            client: client.clone(),
-            keys: Keys::new(name.as_ref())?,
-            sessions: Session::builder(client),
+            baton: baton.clone(),
+            keys: Keys::new(name)?,
         })
     }
 
-    pub(crate) fn with_sessions(self, sessions: SessionBuilder) -> Self {
-        Self { sessions, ..self }
+    pub(super) fn client(&self) -> &Client {
+        self.baton.client()
     }
 
-    /// Returns the names of all groups that the user may read.
-    ///
-    /// # Errors
-    /// [`Error::Client`].
-    pub async fn list(client: &Client) -> Result<Vec<String>, Error> {
+    pub(crate) async fn list(client: &Client) -> Result<Vec<String>, Error> {
         let (mut names, mut after) = (Vec::new(), String::new());
         loop {
             let request = v1::ListShardGroupsRequest {
@@ -101,7 +85,7 @@ impl ShardGroup {
             config: Some(config.encode()?),
             create_only,
         };
-        Ok(self.client.set_shard_group(request).await?)
+        Ok(self.client().set_shard_group(request).await?)
     }
 
     /// Returns the configuration, the workers and the owners.
@@ -113,7 +97,7 @@ impl ShardGroup {
             group: self.name().to_owned(),
             with_owners: true,
         };
-        let info = self.client.shard_group(request).await?;
+        let info = self.client().shard_group(request).await?;
         Ok(ShardGroupInfo::decode(info))
     }
 
@@ -141,7 +125,7 @@ impl ShardGroup {
             worker: worker.to_owned(),
             undo,
         };
-        Ok(self.client.drain_shard_worker(request).await?)
+        Ok(self.client().drain_shard_worker(request).await?)
     }
 
     /// Deletes the group. Idempotent.
@@ -149,7 +133,7 @@ impl ShardGroup {
     /// # Errors
     /// [`Error::Client`], with the code `FailedPrecondition` while the group has a worker or an owner.
     pub async fn delete(&self) -> Result<(), Error> {
-        Ok(self.client.delete_shard_group(self.name()).await?)
+        Ok(self.client().delete_shard_group(self.name()).await?)
     }
 
     /// Returns the owner of a shard, if it has one. For lookups without a request, use [`watch`](Self::watch).
@@ -173,7 +157,7 @@ impl ShardGroup {
             group: self.name().to_owned(),
             of: Some(of),
         };
-        let found = self.client.find_shard_owner(request).await?;
+        let found = self.client().find_shard_owner(request).await?;
         Ok(found.owner.and_then(ShardOwner::decode))
     }
 }

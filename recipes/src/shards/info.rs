@@ -137,6 +137,7 @@ pub struct ShardOwner {
 
 /// The state of a shard's ownership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum OwnershipState {
     /// The worker owns the shard.
     Owned,

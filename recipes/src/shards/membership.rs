@@ -7,7 +7,7 @@ use baton_recipes_core::shards::{self, WORKERS_MAX};
 use baton_recipes_core::txn::response::{count, pairs};
 
 use super::group::ShardGroup;
-use crate::{Error, LossReason, Session};
+use crate::{Baton, Error, LossReason, Session};
 
 /// Maximum time for which a sync may outlast its wait before another member is tried.
 const SYNC_TIMEOUT_MAX: Duration = Duration::from_secs(3);
@@ -17,6 +17,8 @@ const SYNC_TIMEOUT_MAX: Duration = Duration::from_secs(3);
 pub(super) struct Membership {
     pub(super) group: ShardGroup,
     pub(super) worker: String,
+    /// The single-session handle that owns `session`.
+    pub(super) owner: Baton,
     pub(super) session: Session,
 }
 
@@ -29,7 +31,7 @@ impl Membership {
     ///
     /// After an error, close the session. A delayed write could otherwise register the worker again after it has left.
     pub(super) async fn join(&self, worker: &v1::ShardWorker) -> Result<(), Error> {
-        let ShardGroup { client, keys, .. } = &self.group;
+        let (client, keys) = (self.session.client(), &self.group.keys);
         let (key, value) = shards::registration(keys, worker)?;
         let read = Txn::new()
             .then(Get::prefix(keys.workers().0).count_only())
@@ -50,7 +52,7 @@ impl Membership {
         self,
         version: u64,
     ) -> Result<(v1::SyncShardsResponse, BootInstant), Error> {
-        let (client, ttl) = (&self.group.client, self.session.ttl());
+        let (client, ttl) = (self.session.client(), self.session.ttl());
         let mut wait_ms = u32::try_from((ttl / 3).as_millis()).unwrap_or(u32::MAX);
         let attempt = || {
             let request = v1::SyncShardsRequest {
@@ -69,7 +71,7 @@ impl Membership {
                 if error.refusal().is_some_and(|it| it.is_lease_not_found()) =>
             {
                 self.session.shared().check_now();
-                Err(Error::Lost(LossReason::Revoked))
+                Err(Error::lost(LossReason::Revoked))
             }
             result => result,
         }
@@ -86,7 +88,7 @@ impl Membership {
             shards,
             error,
         };
-        let attempt = || self.group.client.release_shards(&request);
+        let attempt = || self.session.client().release_shards(&request);
         let shared = self.session.shared();
         shared
             .retry_until(shared.abandoned(), "shard release", attempt)

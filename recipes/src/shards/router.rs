@@ -44,7 +44,7 @@ impl ShardGroup {
     /// # Errors
     /// [`Error::Client`]. Once open, a router never fails: it retries for as long as it exists.
     pub async fn watch(&self) -> Result<ShardRouter, Error> {
-        let (snapshot, changes) = self.client.watch_shard_owners(self.name()).await?;
+        let (snapshot, changes) = self.client().watch_shard_owners(self.name()).await?;
         let mut routes = Routes::default();
         routes.apply(snapshot);
         let (sender, routes) = watch::channel(routes);
@@ -181,7 +181,7 @@ async fn reload(
     let mut backoff = Backoff::new();
     loop {
         backoff.pause().await;
-        match group.client.watch_shard_owners(group.name()).await {
+        match group.client().watch_shard_owners(group.name()).await {
             Ok((snapshot, stream)) => {
                 routes.send_if_modified(|routes| routes.apply(snapshot));
                 reporter.loaded();

@@ -13,11 +13,17 @@ use crate::hold::{Limit, Signals};
 use crate::session::{Enclosing, Expiry, Holder};
 use crate::{Error, Fence, Grant, LossReason, Lost, Name, Session, SessionId, SessionState, Token};
 
-/// An owned shard, which a [`ShardWorker`](crate::ShardWorker) passes to its handler. The ownership ends when the handler returns.
-/// Clones may outlive it; their calls then return errors.
+/// An owned shard, which a [`ShardWorker`](crate::ShardWorker) passes to its handler. When the handler ends,
+/// the [loss signal](Self::lost) fires, and calls return errors.
+///
+/// The shard is released only once **all clones are dropped**, so move a clone into each task or
+/// thread that works on the shard, and store none beyond the handler. A forgotten clone delays a
+/// handoff until the group's drain timeout.
 #[derive(Clone)]
 pub struct Shard {
     inner: Arc<Inner>,
+    /// Set in the application's clones, which delay the release.
+    _in_use: Option<watch::Receiver<()>>,
 }
 
 struct Inner {
@@ -27,6 +33,10 @@ struct Inner {
     state: watch::Sender<SessionState>,
     lost: watch::Sender<Option<LossReason>>,
     is_stopping: watch::Sender<bool>,
+    /// Has a receiver for each of the application's clones.
+    users: watch::Sender<()>,
+    /// Whether the worker has stopped extending the ownership.
+    is_disowned: watch::Sender<bool>,
     /// The stall timeout and its end, while a handler runs under one.
     stall: Mutex<Option<(Duration, BootInstant)>>,
 }
@@ -68,7 +78,10 @@ struct Deadline(Weak<Inner>);
 
 impl Deadline {
     fn shard(&self) -> Option<Shard> {
-        self.0.upgrade().map(|inner| Shard { inner })
+        self.0.upgrade().map(|inner| Shard {
+            inner,
+            _in_use: None,
+        })
     }
 }
 
@@ -121,9 +134,36 @@ impl Shard {
             state: watch::Sender::new(state),
             lost,
             is_stopping: watch::Sender::new(false),
+            users: watch::Sender::new(()),
+            is_disowned: watch::Sender::new(false),
             stall: Mutex::new(None),
         });
-        Self { inner }
+        Self {
+            inner,
+            _in_use: None,
+        }
+    }
+
+    /// Returns a clone for the application.
+    pub(super) fn lend(&self) -> Self {
+        Self {
+            inner: self.inner.clone(),
+            _in_use: Some(self.inner.users.subscribe()),
+        }
+    }
+
+    /// Resolves when the application has dropped its clones, or they can no longer keep the shard
+    /// from its next owner.
+    pub(super) async fn returned(&self) {
+        let expired = async {
+            let _ = self.inner.is_disowned.subscribe().wait_for(|it| *it).await;
+            tokio::time::sleep(self.session().ttl()).await;
+        };
+        tokio::select! {
+            biased;
+            () = self.inner.users.closed() => {}
+            () = expired => {}
+        }
     }
 
     /// Returns the name of the shard. Numbered shards are named `0`, `1` and so on.
@@ -243,7 +283,7 @@ impl Shard {
         // The clock is read under the lock, so that a concurrent extension cannot revive an ownership that was reported as lost.
         let loss = self.loss(*self.inner.state.borrow());
         match loss {
-            Some(reason) => Err(Error::Lost(reason)),
+            Some(reason) => Err(Error::lost(reason).naming(&self.fence().name)),
             None => self.inner.grant.check_held(),
         }
     }
@@ -281,6 +321,12 @@ impl Shard {
 
     pub(super) fn end(&self, reason: LossReason) {
         self.update(SessionState::Lost(reason));
+    }
+
+    /// Ends an ownership that the server no longer lists, or whose term is over.
+    pub(super) fn disown(&self, reason: LossReason) {
+        self.end(reason);
+        self.inner.is_disowned.send_replace(true);
     }
 
     pub(super) fn request_stop(&self) {

@@ -72,10 +72,10 @@ impl Term {
     pub(super) async fn serve(&mut self, shutdown: impl Future<Output = ()>) -> Result<(), Error> {
         let result = self.follow(shutdown).await;
         let reason = match result {
-            Err(Error::Lost(reason)) => reason,
+            Err(Error::Lost { reason, .. }) => reason,
             _ => LossReason::NotExtended,
         };
-        self.listed.values().for_each(|shard| shard.end(reason));
+        self.listed.values().for_each(|shard| shard.disown(reason));
         result
     }
 
@@ -87,8 +87,8 @@ impl Term {
             () = async { while running.join_next().await.is_some() {} } => {}
             () = self.release_finished() => {}
         }
-        let session = self.membership.session;
-        let _ = timeout(session.remaining().max(CLOSE_TIMEOUT_MIN), session.close()).await;
+        let Membership { owner, session, .. } = self.membership;
+        let _ = timeout(session.remaining().max(CLOSE_TIMEOUT_MIN), owner.shutdown()).await;
     }
 
     /// Releases each shard once its handler has ended, so that a slow handler blocks no other
@@ -134,12 +134,11 @@ impl Term {
             let expiry = self.expiry;
             tokio::select! {
                 biased;
-                reason = &mut lost => return Err(Error::Lost(reason)),
-                reason = &mut enclosing_lost => return Err(Error::Lost(reason)),
+                reason = &mut lost => return Err(Error::lost(reason)),
+                reason = &mut enclosing_lost => return Err(Error::lost(reason)),
                 () = alarm.at(expiry.unwrap_or(self.synced_until)), if expiry.is_some() => self.extend(),
                 Ok(()) = state.changed() => self.extend(),
                 () = &mut shutdown, if !shutdown.is_terminated() => self.leave(),
-                () = session.shared().shutdown.closing(), if self.phase == Phase::Member => self.leave(),
                 written = &mut write, if !write.is_terminated() => {
                     self.phase = written?.unwrap_or(self.phase);
                 }
@@ -150,7 +149,7 @@ impl Term {
                 }
                 Some((shard, error)) = self.releases.recv() => self.unreleased.entry(error).or_default().push(shard),
                 // The handler's panics are caught, so only a runtime that shuts down ends the task.
-                Some(ended) = self.running.join_next() => ended.map_err(|_| Error::Lost(LossReason::Closed))?,
+                Some(ended) = self.running.join_next() => ended.map_err(|_| Error::lost(LossReason::Closed))?,
             }
         }
     }
@@ -235,7 +234,7 @@ impl Term {
             self.listed.insert(key, shard);
         }
         for gone in before.values() {
-            gone.end(LossReason::ShardRevoked);
+            gone.disown(LossReason::ShardRevoked);
         }
     }
 

@@ -1,6 +1,7 @@
 //! [`ShardWorker`]: joins a shard group, and joins it again with a new session after each loss.
 
-use std::fmt::Display;
+use std::fmt;
+use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +9,8 @@ use baton_client::simulation::chance;
 use baton_client::v1;
 use baton_recipes_core::shards::{TEMPORARY, check_worker};
 use futures_util::FutureExt;
-use tokio::sync::watch;
+use futures_util::future::{BoxFuture, Shared};
+use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 
 use super::group::ShardGroup;
@@ -19,36 +21,52 @@ use super::shard::Shard;
 use super::term::Term;
 use crate::retry::{Backoff, OUTAGE, is_outage};
 use crate::task::run_detached;
-use crate::{Error, LossReason, Session, SessionBuilder};
+use crate::{Error, LossReason};
 
 const STALL_TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// A member of a shard group that runs a handler for each shard that it owns. Created by [`ShardGroup::worker`].
-#[derive(Clone, Debug)]
-#[must_use = "a worker does nothing until it is run"]
+#[derive(Clone)]
+#[must_use = "a worker does nothing until `work` is awaited"]
 pub struct ShardWorker {
+    settings: Settings,
+    until: Shared<BoxFuture<'static, ()>>,
+}
+
+/// The part of a worker that moves to the handle's thread. It has no code of the application.
+#[derive(Clone, Debug)]
+struct Settings {
     group: ShardGroup,
     id: Option<String>,
     address: String,
     weight: u32,
-    session: SessionBuilder,
     config: ShardConfig,
     stop_timeout: Duration,
     stall_timeout: Option<Duration>,
 }
 
+impl fmt::Debug for ShardWorker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("ShardWorker").field(&self.settings).finish()
+    }
+}
+
 impl ShardGroup {
-    /// Returns a worker for this group.
+    /// Returns a worker for this group. It opens its own sessions, with the handle's options, so
+    /// the shards of a crashed worker move after the handle's TTL.
     pub fn worker(&self) -> ShardWorker {
-        ShardWorker {
+        let settings = Settings {
             group: self.clone(),
             id: None,
             address: String::new(),
             weight: 1,
-            session: self.sessions.clone(),
             config: ShardConfig::default(),
             stop_timeout: Duration::ZERO,
             stall_timeout: None,
+        };
+        ShardWorker {
+            settings,
+            until: pending().boxed().shared(),
         }
     }
 }
@@ -57,50 +75,54 @@ impl ShardWorker {
     /// Sets a stable ID, with which a restarted worker gets its shards back within the group's
     /// [rejoin delay](ShardConfig::rejoin_delay). The default is a random ID that starts with `~`, for which no shard waits.
     pub fn id(mut self, id: impl Into<String>) -> Self {
-        self.id = Some(id.into());
+        self.settings.id = Some(id.into());
         self
     }
 
     /// Sets the address at which routers reach this worker.
     pub fn address(mut self, address: impl Into<String>) -> Self {
-        self.address = address.into();
+        self.settings.address = address.into();
         self
     }
 
     /// Sets this worker's share of the shards, relative to the other workers. The default is 1.
     pub fn weight(mut self, weight: u32) -> Self {
-        self.weight = weight;
-        self
-    }
-
-    /// Sets the options of the sessions that the worker opens. The shards of a crashed worker move after the TTL.
-    pub fn session(mut self, session: SessionBuilder) -> Self {
-        self.session = session;
+        self.settings.weight = weight;
         self
     }
 
     /// Makes the worker create the group if it does not exist. An existing group stays unchanged.
     pub fn create(mut self, config: ShardConfig) -> Self {
-        self.config = config;
+        self.settings.config = config;
         self
     }
 
     /// Sets how long a handler may continue after its shard is [lost](Shard::lost). Its future is then dropped. The default is
     /// zero. With a longer time, the handler can overlap with the next owner's.
     pub fn stop_timeout(mut self, timeout: Duration) -> Self {
-        self.stop_timeout = timeout;
+        self.settings.stop_timeout = timeout;
         self
     }
 
     /// Makes the worker give up a shard whose handler does not call [`Shard::heartbeat`] for this long. The shard is then lost with
     /// [`LossReason::TimeLimit`], and moves to another worker if possible. The default is no timeout.
     pub fn stall_timeout(mut self, timeout: Duration) -> Self {
-        self.stall_timeout = Some(timeout);
+        self.settings.stall_timeout = Some(timeout);
         self
     }
 
-    /// Runs `handler` in its own task for each owned shard, until `shutdown` resolves. The worker waits out outages, and joins
-    /// again after it has lost its session.
+    /// Makes the worker also shut down when `shutdown` resolves.
+    pub fn until(mut self, shutdown: impl Future<Output = ()> + Send + 'static) -> Self {
+        self.until = shutdown.boxed().shared();
+        self
+    }
+
+    /// Runs `handler` in its own task for each owned shard, until the handle is
+    /// [shut down](crate::Baton::shutdown), and then returns `Ok`. The worker waits out outages, and
+    /// joins again after it has lost its session.
+    ///
+    /// The handler is an async closure or function. Each shard gets a clone of it, so keep shared
+    /// state in an `Arc`, and move that into the closure.
     ///
     /// A handler should run until its shard is [stopping](Shard::stopping). The next owner starts once it has returned. If it
     /// returns, fails or panics earlier, the server moves the shard to another worker, or grants it again after a backoff.
@@ -112,42 +134,48 @@ impl ShardWorker {
     /// [`Error::Invalid`] for an invalid option, [`Error::Replaced`] if another worker joins with the same ID,
     /// [`Error::TooManyWorkers`], [`Error::Lost`] if an enclosing hold is lost, and [`Error::Client`] for a permanent failure, such
     /// as a group that does not exist. All handlers have ended by then.
-    pub async fn run<H, F, E>(
-        self,
-        handler: H,
-        shutdown: impl Future<Output = ()>,
-    ) -> Result<(), Error>
+    pub async fn work<H, F>(self, handler: H) -> Result<(), Error>
     where
-        H: Fn(Shard) -> F + Send + Sync + 'static,
-        F: Future<Output = Result<(), E>> + Send + 'static,
-        E: Display,
+        H: FnOnce(Shard) -> F + Clone + Send + Sync + 'static,
+        F: Future<Output = anyhow::Result<()>> + Send + 'static,
     {
-        let registration = self.registration()?;
-        let function = Box::new(move |shard| {
-            let handled = handler(shard);
-            async move { handled.await.map_err(|error| format!("{error:#}")) }.boxed()
-        });
+        let Self { settings, until } = self;
+        let (group, registration) = (settings.group.clone(), settings.registration()?);
         let handler = Arc::new(Handler::new(
-            self.group.name(),
-            function,
-            self.stop_timeout,
-            self.stall_timeout,
+            group.name(),
+            Box::new(move |shard| handler.clone()(shard).boxed()),
+            settings.stop_timeout,
+            settings.stall_timeout,
         ));
+        let named = |error: Error| error.naming(group.name());
         let enclosing = handler.enclosing.clone();
-        enclosing.check()?;
+        enclosing.check().map_err(named)?;
+        let delay = group.baton.delay_shutdown();
         // Dropping the sender shuts the worker down.
         let (running, receiver) = watch::channel(());
-        let worker = run_detached(self.work(registration, handler, receiver));
-        let mut worker = std::pin::pin!(worker);
+        let (reply, response) = oneshot::channel();
+        let served = settings.serve(registration, handler.clone(), receiver);
+        group.baton.spawn(async move {
+            let _ = reply.send(served.await);
+            drop(delay);
+        });
+        let mut worker = std::pin::pin!(run_detached(async move {
+            let result = response.await.unwrap_or(Ok(()));
+            // The last reference, so that the closure's destructor runs on the application's runtime.
+            drop(handler);
+            result
+        }));
         tokio::select! {
             biased;
-            () = shutdown => drop(running),
+            () = until => drop(running),
             _ = enclosing.lost() => drop(running),
-            result = &mut worker => return result,
+            result = &mut worker => return result.map_err(named),
         }
-        worker.await.and(enclosing.check())
+        worker.await.and(enclosing.check()).map_err(named)
     }
+}
 
+impl Settings {
     fn registration(&self) -> Result<v1::ShardWorker, Error> {
         if self.weight == 0 {
             let why =
@@ -172,15 +200,22 @@ impl ShardWorker {
         Ok(registration)
     }
 
-    async fn work(
+    /// Runs on the handle's thread, so that a blocked runtime costs no shard.
+    async fn serve(
         self,
         registration: v1::ShardWorker,
         handler: Arc<Handler>,
         running: watch::Receiver<()>,
     ) -> Result<(), Error> {
         let shutdown = || {
-            let mut running = running.clone();
-            async move { _ = running.changed().await }
+            let (mut running, baton) = (running.clone(), &self.group.baton);
+            async move {
+                tokio::select! {
+                    biased;
+                    _ = running.changed() => {}
+                    () = baton.closed() => {}
+                }
+            }
         };
         // Handlers that outlive their session must not delay the next term.
         let mut finishing = JoinSet::new();
@@ -191,17 +226,13 @@ impl ShardWorker {
             self.group.name()
         );
         let result = loop {
-            let session = tokio::select! {
+            let membership = tokio::select! {
                 biased;
                 () = shutdown() => break Ok(()),
-                session = self.open() => session,
+                membership = self.open(&registration.id) => membership,
             };
             let served = async {
-                let membership = Membership {
-                    group: self.group.clone(),
-                    worker: registration.id.clone(),
-                    session: session?,
-                };
+                let membership = membership?;
                 let joined = membership.join(&registration).await;
                 let mut term = Term::new(membership, handler.clone());
                 if let Err(error) = joined {
@@ -217,7 +248,7 @@ impl ShardWorker {
             };
             let why = match served.await {
                 Err(error) if !is_recoverable(&error) => break Err(error),
-                _ if running.has_changed().is_err() => break Ok(()),
+                _ if shutdown().now_or_never().is_some() => break Ok(()),
                 Err(error) => error.to_string(),
                 Ok(()) => "its registration was deleted".to_owned(),
             };
@@ -236,17 +267,24 @@ impl ShardWorker {
     }
 
     /// Opens a session, once it is known that the server supports shard groups and has this one.
-    async fn open(&self) -> Result<Session, Error> {
+    async fn open(&self, worker: &str) -> Result<Membership, Error> {
         self.group.create(self.config.clone()).await?;
         // A suspension would lose the shards too, and only delay the next term.
-        self.session.clone().grace(Duration::ZERO).open().await
+        let owner = self.group.baton.sibling(None).grace(Duration::ZERO);
+        let owner = owner.single_session().build();
+        Ok(Membership {
+            group: self.group.clone(),
+            worker: worker.to_owned(),
+            session: owner.session().await?,
+            owner,
+        })
     }
 }
 
 /// Whether joining again with a new session may succeed.
 fn is_recoverable(error: &Error) -> bool {
     match error {
-        Error::Lost(reason) => *reason != LossReason::Enclosing,
+        Error::Lost { reason, .. } => *reason != LossReason::Enclosing,
         _ => is_outage(error),
     }
 }
