@@ -32,16 +32,17 @@ impl Connection {
         self.baton.lock().clone().ok_or_else(closed)
     }
 
-    /// Returns whether the shutdown has finished, which it has not inside running work.
-    pub async fn close(&self) -> Result<bool, Error> {
+    /// Shuts the handle down. Inside running work, that only begins the shutdown.
+    pub async fn shutdown(&self) -> Result<(), Error> {
         self.is_closing.store(true, Relaxed);
-        let Ok(baton) = self.baton_for_running_work() else {
-            return Ok(true);
-        };
-        baton.shutdown().await?;
-        let has_finished = !baton.current().is_some_and(|it| it.is_alive());
-        self.baton.lock().take_if(|_| has_finished);
-        Ok(has_finished)
+        match self.baton_for_running_work() {
+            Ok(baton) => baton.shutdown().await,
+            Err(_) => Ok(()),
+        }
+    }
+
+    pub fn drop_handle(&self) {
+        self.baton.lock().take();
     }
 }
 

@@ -4,10 +4,10 @@ use std::fmt;
 use std::time::Duration;
 
 use baton_client::Put;
-use baton_recipes::{ActiveJob, Baton, Error, NewJob, OnDuplicate, Verdict, anyhow};
+use baton_recipes::{ActiveJob, Baton, Error, NewJob, OnDuplicate, Verdict, WaitError, anyhow};
 use serde_json::{Value, json};
 
-use crate::protocol::{Ending, Outcome, Push, to_bytes};
+use crate::protocol::{Ending, Failure, Outcome, Push, from_bytes, to_bytes};
 
 const POSTPONE_DELAY: Duration = Duration::from_millis(50);
 
@@ -41,11 +41,39 @@ pub async fn push(baton: &Baton, push: Push) -> Result<Value, Error> {
     if let Some(set) = push.after {
         job = job.after(set);
     }
+    if push.allow_dead_parts {
+        job = job.allow_dead_parts();
+    }
     if push.replace {
         job = job.on_duplicate(OnDuplicate::Replace);
     }
     let pushed = &baton.queue(push.queue)?.push_all([job]).await?[0];
     Ok(json!({"job": pushed.id.to_string(), "existed": !pushed.is_new}))
+}
+
+pub async fn wait(baton: &Baton, queue: String, job: &str) -> Result<(), Failure> {
+    match baton.queue(queue)?.wait(&job.parse()?, Duration::MAX).await {
+        Ok(_) => Ok(()),
+        Err(error @ WaitError::Dead(_)) => Err(Failure::new("JobDead", error)),
+        Err(WaitError::Other(error)) => Err(error.into()),
+        Err(error) => Err(Failure::new("Other", error)),
+    }
+}
+
+/// Returns the fields of a job's `started` event.
+pub fn describe(job: &ActiveJob) -> Value {
+    let mut fields = json!({
+        "job": job.id().to_string(),
+        "payload": from_bytes(job.payload()),
+        "attempt": job.attempt(),
+        "max_attempts": job.max_attempts().unwrap_or(0),
+        "last_error": job.last_error().unwrap_or_default(),
+    });
+    if let Some(batch) = job.batch() {
+        fields["batch"] =
+            json!({"total": batch.total, "finished": batch.finished, "dead": batch.dead});
+    }
+    fields
 }
 
 /// Ends a handler as `finish` asks.

@@ -12,8 +12,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use baton_client::Watch;
-use baton_recipes::{Baton, Error, Grant, LeaderEvent, LossReason, Settled};
-use baton_recipes::{Config, ShardConfig, anyhow, shard_of};
+use baton_recipes::{Baton, Error, Grant, LeaderEvent, LeaderLatch, LossReason, Settled};
+use baton_recipes::{ShardConfig, anyhow, shard_of};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -35,7 +35,7 @@ struct Driver {
     cancellations: Mutex<BTreeMap<u64, watch::Sender<bool>>>,
 }
 
-// One thread, so that `stall_ms` blocks the library's tasks too.
+// One thread, so that `stall_ms` blocks the whole runtime.
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> std::io::Result<()> {
     // Tokio's stdin uses a thread pool, whose size would distort `stats`.
@@ -82,19 +82,16 @@ impl Driver {
     /// Returns the fields of the command's `done` event.
     async fn execute(self: &Arc<Self>, id: u64, command: Command) -> Result<Value, Failure> {
         match command {
-            Command::Lock(lock) => {
-                let locks = Locks::new(&self.connection.baton()?, &lock.name);
-                self.lock(id, locks, lock).await?;
-            }
+            Command::Lock(lock) => self.lock(id, &self.connection.baton()?, lock).await?,
             Command::Acquire(acquire) => self.acquire(id, acquire).await?,
             Command::Resume { work } => {
-                let grant = self.works.get(work).resume().await?;
-                return Ok(json!({"token": grant.token().get().to_string()}));
+                let token = self.works.get(work).resume().await?;
+                return Ok(json!({"token": token.get().to_string()}));
             }
             Command::Name { parts } => return Ok(json!({"name": baton_recipes::name(parts)})),
             Command::Release { work } => {
                 // `release` consumes the guard, so a second release cannot be expressed.
-                let guard = self.works.get(work).take_guard();
+                let guard = self.works.get(work).end();
                 if let Some(guard) = guard {
                     guard.release().await?;
                 }
@@ -113,8 +110,12 @@ impl Driver {
                     reason = "the command is meant to block the runtime"
                 )]
                 std::thread::sleep(Duration::from_millis(stall_ms.unwrap_or(0)));
-                let is_held = match self.works.get(work).held() {
-                    Held::Lock(grant) => grant.is_held(),
+                let work = self.works.get(work);
+                let is_held = match work.held() {
+                    held @ Held::Lock { .. } => match work.grant() {
+                        Some(grant) => grant.is_held(),
+                        None => !held.is_signalled(),
+                    },
                     Held::Job(job) => job.is_held(),
                     Held::Shard(shard) => shard.check().map(|()| true)?,
                 };
@@ -122,10 +123,16 @@ impl Driver {
                     return Err(Failure::new("Lost", "is_held() returned false"));
                 }
             }
+            Command::Step { work } => {
+                return Ok(json!({"signalled": self.works.get(work).held().is_signalled()}));
+            }
             Command::Put { work, key, value } => {
                 let work = self.works.get(work);
                 let written = match work.held() {
-                    Held::Lock(grant) => grant.put(key, value).await,
+                    Held::Lock { .. } => {
+                        let ended = || Failure::new("Lost", "the work has dropped its grant");
+                        work.grant().ok_or_else(ended)?.put(key, value).await
+                    }
                     Held::Shard(shard) => shard.put(key, value).await,
                     Held::Job(_) => unreachable!("job handlers do not write"),
                 };
@@ -134,7 +141,7 @@ impl Driver {
             Command::Nest { work, run, fields } => {
                 let (reply, result) = oneshot::channel();
                 let outer = self.works.get(work);
-                let nested = self.clone().nested(id, outer.held(), run, fields);
+                let nested = self.clone().nested(id, run, fields);
                 let _ = outer
                     .instructions
                     .send(Instruction::Nest(Box::pin(async move {
@@ -148,9 +155,16 @@ impl Driver {
                 )?;
             }
             Command::Lead { name, value } => self.clone().lead(id, name, value).await?,
+            Command::Candidate { name, value } => {
+                let latch = self.connection.baton()?.election(name).latch(value);
+                tokio::spawn(report_terms(self.works.clone(), id, latch));
+            }
             Command::Config { prefix } => {
-                let client = self.connection.baton()?.client().clone();
-                let mut config = Config::<BTreeMap<String, String>>::open(&client, prefix).await?;
+                let config = self
+                    .connection
+                    .baton()?
+                    .config::<BTreeMap<String, String>>(prefix);
+                let mut config = config.open().await?;
                 let mut values = config.get();
                 loop {
                     emit(Some(id), "config", json!({"values": *values}));
@@ -161,6 +175,9 @@ impl Driver {
             Command::Watch { prefix, revision } => self.watch(id, prefix, revision).await?,
             Command::Push(push) => {
                 return Ok(jobs::push(&self.connection.baton()?, push).await?);
+            }
+            Command::Wait { queue, job } => {
+                jobs::wait(&self.connection.baton_for_running_work()?, queue, &job).await?;
             }
             Command::Work {
                 queue,
@@ -193,17 +210,12 @@ impl Driver {
                 }
             }
             Command::Close => {
-                let idle = self.works.idle();
-                // A shutdown waits for every guard, so its caller drops its own first.
-                for work in &idle {
-                    drop(self.works.get(*work).take_guard());
-                }
-                if self.connection.close().await? {
-                    for work in idle {
-                        self.works.forget(work);
-                    }
-                }
+                self.works.drop_idle_guards();
+                self.connection.shutdown().await?;
+                self.connection.drop_handle();
+                self.works.forget_ended();
             }
+            Command::Health => self.connection.baton()?.health().await?,
             // The library has one Tokio task per hold, which costs only memory, so this counts threads.
             Command::Stats => {
                 let threads = std::fs::read_dir("/proc/self/task").map_err(other)?;
@@ -229,41 +241,32 @@ impl Driver {
     fn nested(
         self: Arc<Self>,
         id: u64,
-        outer: Held,
+
         run: Option<String>,
         mut fields: Map<String, Value>,
     ) -> BoxFuture<'static, Result<(), Failure>> {
         Box::pin(async move {
-            let locks = |name: &str| match &outer {
-                // A shard worker has its own session, which only these locks share.
-                Held::Shard(shard) => Ok(Locks {
-                    mutex: shard.session().mutex(name),
-                    rw_lock: shard.session().rw_lock(name),
-                }),
-                Held::Lock(_) | Held::Job(_) => {
-                    let baton = self.connection.baton_for_running_work();
-                    baton.map(|baton| Locks::new(&baton, name))
-                }
-            };
+            let baton = || self.connection.baton_for_running_work();
             if let Some(op) = run {
                 fields.insert("op".to_owned(), op.into());
                 let command = serde_json::from_value(Value::Object(fields))
                     .map_err(|error| Failure::new("Other", error))?;
                 return match command {
-                    Command::Lock(lock) => self.lock(id, locks(&lock.name)?, lock).await,
+                    Command::Lock(lock) => self.lock(id, &baton()?, lock).await,
+                    Command::Close => Ok(self.connection.shutdown().await?),
                     command => self.execute(id, command).await.map(drop),
                 };
             }
             let name = fields["name"].as_str().unwrap_or_default();
-            Ok(locks(name)?.mutex.with(async |_| Ok(())).await?)
+            Ok(baton()?.mutex(name).with(async |_| Ok(())).await?)
         })
     }
 
     /// Runs a block or a leader callback.
     async fn perform(&self, id: u64, grant: Grant, blind: bool) -> anyhow::Result<()> {
-        let work = self.works.start(id, Held::Lock(grant), None);
-        let handle = self.works.get(work.number);
-        handle.conclude(work.run(blind).await.outcome)
+        let work = self.works.start_under(id, grant, None);
+        let handle = Scope(self.works.get(work.number));
+        handle.0.conclude(work.run(blind).await.outcome)
     }
 
     async fn lead(self: Arc<Self>, id: u64, name: String, value: String) -> Result<(), Failure> {
@@ -292,14 +295,14 @@ impl Driver {
         };
         let work = self
             .works
-            .start(id, Held::Lock(guard.grant().clone()), Some(guard));
+            .start_under(id, guard.grant().clone(), Some(guard));
         if acquire.watch {
             tokio::spawn(work.watch());
         }
         Ok(())
     }
 
-    async fn lock(&self, id: u64, locks: Locks, lock: Lock) -> Result<(), Failure> {
+    async fn lock(&self, id: u64, baton: &Baton, lock: Lock) -> Result<(), Failure> {
         let timeout = lock.timeout_ms.map(Duration::from_millis);
         // `with` is the block form, but it drops its body on a loss. Work that is slow to stop
         // needs a guard.
@@ -311,30 +314,39 @@ impl Driver {
             };
             let timeout = timeout.or(lock.is_try.then_some(Duration::ZERO));
             let result = match lock.shared {
-                true => within(timeout, locks.rw_lock.read()).with(body).await,
-                false => within(timeout, locks.mutex.lock()).with(body).await,
+                true => {
+                    within(timeout, baton.rw_lock(&*lock.name).read())
+                        .with(body)
+                        .await
+                }
+                false => {
+                    within(timeout, baton.mutex(&*lock.name).lock())
+                        .with(body)
+                        .await
+                }
             };
             return match result {
                 // The library has one error for a waiter and a holder whose session was closed.
-                Err(Error::Lost(LossReason::Closed)) if !has_started.load(Relaxed) => {
-                    Err(connection::closed())
-                }
+                Err(Error::Lost {
+                    reason: LossReason::Closed,
+                    ..
+                }) if !has_started.load(Relaxed) => Err(connection::closed()),
                 result => Ok(result?),
             };
         }
         let guard = tokio::select! {
-            guard = guard_of(locks, &lock, timeout) => match guard {
-                Err(Error::Lost(LossReason::Closed)) => return Err(connection::closed()),
+            guard = guard_of(baton, &lock, timeout) => match guard {
+                Err(Error::Lost { reason: LossReason::Closed, .. }) => return Err(connection::closed()),
                 guard => guard?.ok_or_else(|| Failure::new("Busy", "the lock is not free"))?,
             },
             () = self.cancelled(id) => return Err(Failure::new("Cancelled", "the future was dropped")),
         };
         let work = self
             .works
-            .start(id, Held::Lock(guard.grant().clone()), Some(guard));
-        let guard = GuardOf(self.works.get(work.number));
+            .start_under(id, guard.grant().clone(), Some(guard));
+        let scope = Scope(self.works.get(work.number));
         let ending = work.run(false).await;
-        if let Some(guard) = guard.0.take_guard() {
+        if let Some(guard) = scope.0.end() {
             guard.release().await?;
         }
         match ending.outcome {
@@ -370,7 +382,7 @@ impl Driver {
                     "value": String::from_utf8_lossy(&leader.candidate.value),
                 }),
                 LeaderEvent::NoLeader { .. } => json!({}),
-                LeaderEvent::Resynced => continue,
+                _ => continue,
             };
             emit(Some(id), "leader", fields);
         }
@@ -402,7 +414,7 @@ impl Driver {
             .on_settled(report)
             .until(self.cancelled(id));
         let worked = worker.work(async move |job| {
-            let work = works.start(id, Held::Job(job.clone()), None);
+            let work = works.start(id, Held::Job(job.clone()), jobs::describe(&job));
             jobs::conclude(&job, work.run(false).await)
         });
         Ok(worked.await?)
@@ -417,15 +429,6 @@ impl Driver {
         address: String,
     ) -> Result<(), Failure> {
         let works = self.works.clone();
-        let handler = move |shard| {
-            let work = works.start(id, Held::Shard(shard), None);
-            async {
-                match work.run(false).await.outcome {
-                    Outcome::Ok | Outcome::Stop => Ok(()),
-                    _ => Err("boom"),
-                }
-            }
-        };
         let baton = self.connection.baton()?;
         let worker = baton
             .shard_group(group)?
@@ -433,38 +436,49 @@ impl Driver {
             .id(worker)
             .address(address)
             .create(ShardConfig::count(count))
-            .stop_timeout(STOP_TIMEOUT);
-        let stop = async {
-            tokio::select! {
-                () = self.cancelled(id) => {}
-                () = baton.closed() => {}
+            .stop_timeout(STOP_TIMEOUT)
+            .until(self.cancelled(id));
+        let worked = worker.work(async move |shard| {
+            let fields = json!({"shard": shard.id()});
+            match works
+                .start(id, Held::Shard(shard), fields)
+                .run(false)
+                .await
+                .outcome
+            {
+                Outcome::Ok | Outcome::Stop => Ok(()),
+                _ => anyhow::bail!("boom"),
             }
-        };
-        Ok(worker.run(handler, stop).await?)
+        });
+        Ok(worked.await?)
     }
 }
 
-/// The exclusive and the shared form of one lock.
-struct Locks {
-    mutex: baton_recipes::Mutex,
-    rw_lock: baton_recipes::RwLock,
-}
-
-impl Locks {
-    fn new(baton: &Baton, name: &str) -> Self {
-        Self {
-            mutex: baton.mutex(name),
-            rw_lock: baton.rw_lock(name),
+/// Reports the terms of a latch, as a listener that cannot wait.
+async fn report_terms(works: Arc<Works>, id: u64, latch: LeaderLatch) {
+    let mut changes = latch.changes();
+    loop {
+        let term = changes
+            .borrow_and_update()
+            .as_ref()
+            .map(|it| (Held::lock(it), it.lost()));
+        if let Some((held, signal)) = term {
+            let work = works.start(id, held, json!({"ended": true})).number;
+            signal.await;
+            emit(Some(id), "stopped", json!({"work": work, "ended": true}));
+        }
+        if changes.changed().await.is_err() {
+            return;
         }
     }
 }
 
-/// Drops the guard of a lock block with the block's future.
-struct GuardOf(Arc<Handle>);
+/// Drops the grant and the guard of a block or a callback with its future.
+struct Scope(Arc<Handle>);
 
-impl Drop for GuardOf {
+impl Drop for Scope {
     fn drop(&mut self) {
-        self.0.take_guard();
+        self.0.end();
     }
 }
 
@@ -480,10 +494,11 @@ fn within<G>(
 
 /// Acquires a lock in the bare form. Returns `None` if a try finds it busy.
 async fn guard_of(
-    Locks { mutex, rw_lock }: Locks,
+    baton: &Baton,
     lock: &Lock,
     timeout: Option<Duration>,
 ) -> Result<Option<Guard>, Error> {
+    let (mutex, rw_lock) = (baton.mutex(&*lock.name), baton.rw_lock(&*lock.name));
     Ok(match (lock.shared, lock.is_try) {
         (false, false) => Some(Guard::Exclusive(within(timeout, mutex.lock()).await?)),
         (false, true) => mutex.try_lock().await?.map(Guard::Exclusive),

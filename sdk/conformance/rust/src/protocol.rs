@@ -36,6 +36,9 @@ pub enum Command {
         work: usize,
         stall_ms: Option<u64>,
     },
+    Step {
+        work: usize,
+    },
     Put {
         work: usize,
         key: String,
@@ -51,6 +54,10 @@ pub enum Command {
         name: String,
         value: String,
     },
+    Candidate {
+        name: String,
+        value: String,
+    },
     Observe {
         name: String,
     },
@@ -62,6 +69,10 @@ pub enum Command {
         revision: i64,
     },
     Push(Push),
+    Wait {
+        queue: String,
+        job: String,
+    },
     Work {
         queue: String,
         concurrency: usize,
@@ -85,6 +96,7 @@ pub enum Command {
         target: u64,
     },
     Close,
+    Health,
     Stats,
     Fork {
         linger: bool,
@@ -125,6 +137,8 @@ pub struct Push {
     pub tenant: Option<String>,
     pub part_of: Option<String>,
     pub after: Option<String>,
+    #[serde(default)]
+    pub allow_dead_parts: bool,
 }
 
 /// The fields of `finish`.
@@ -182,9 +196,9 @@ impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         use baton_client::Error as Client;
         let name = match &error {
-            Error::TimedOut(_) => "Busy",
+            Error::TimedOut { .. } => "Busy",
             Error::Deadlock { .. } => "Deadlock",
-            Error::Lost(_) | Error::Stale { .. } | Error::Replaced { .. } => "Lost",
+            Error::Lost { .. } | Error::Stale { .. } | Error::Replaced { .. } => "Lost",
             Error::Application(_) => "Failed",
             Error::Handoff { .. } => "Handoff",
             Error::Invalid(_) | Error::Client(Client::Invalid(_)) => "Invalid",

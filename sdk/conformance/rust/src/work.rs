@@ -4,21 +4,41 @@ use std::future::pending;
 use std::sync::Arc;
 
 use baton_recipes::anyhow::{self, anyhow};
-use baton_recipes::{ActiveJob, Error, Grant, Shard};
+use baton_recipes::{ActiveJob, Error, Grant, Lost, Shard, Token};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::sync::{mpsc, watch};
 
 use crate::guard::Guard;
-use crate::protocol::{Ending, Failure, Outcome, emit, from_bytes};
+use crate::protocol::{Ending, Failure, Outcome, emit};
 
 /// The resource that a work item holds.
 #[derive(Clone)]
 pub enum Held {
-    Lock(Grant),
+    /// Has no grant, which would delay the release.
+    Lock {
+        token: Token,
+        signal: Arc<Mutex<Lost>>,
+    },
     Job(ActiveJob),
     Shard(Shard),
+}
+
+impl Held {
+    pub fn lock(grant: &Grant) -> Self {
+        Self::Lock {
+            token: grant.token(),
+            signal: Arc::new(Mutex::new(grant.lost())),
+        }
+    }
+
+    pub fn is_signalled(&self) -> bool {
+        match self {
+            Self::Lock { signal, .. } => signal.lock().now().is_some(),
+            Self::Job(_) | Self::Shard(_) => unreachable!("`step` is only for locks and terms"),
+        }
+    }
 }
 
 pub enum Instruction {
@@ -35,6 +55,8 @@ pub struct Handle {
     pub instructions: mpsc::UnboundedSender<Instruction>,
     /// The guard of an `acquire` or a lock block, until its release.
     guard: Mutex<Option<Guard>>,
+    /// The grant of a lock or a term, until the work has ended.
+    grant: Mutex<Option<Grant>>,
     /// The error of the last failed `put` or `nest`.
     last_error: Mutex<Option<Error>>,
 }
@@ -44,7 +66,13 @@ impl Handle {
         self.held.borrow().clone()
     }
 
-    pub fn take_guard(&self) -> Option<Guard> {
+    pub fn grant(&self) -> Option<Grant> {
+        self.grant.lock().clone()
+    }
+
+    /// Stops using the hold, and returns its guard if it has one.
+    pub fn end(&self) -> Option<Guard> {
+        self.grant.lock().take();
         self.guard.lock().take()
     }
 
@@ -64,16 +92,17 @@ impl Handle {
         }
     }
 
-    /// Resumes the guard, and returns its new grant.
-    pub async fn resume(&self) -> Result<Grant, Failure> {
-        let guard = self.take_guard();
+    /// Resumes the guard, and returns its token.
+    pub async fn resume(&self) -> Result<Token, Failure> {
+        let guard = self.end();
         let mut guard = guard.ok_or_else(|| Failure::new("Lost", "the work has no guard"))?;
         let resumed = guard.resume().await;
         let grant = guard.grant().clone();
         *self.guard.lock() = Some(guard);
+        *self.grant.lock() = Some(grant.clone());
         resumed?;
-        self.held.send_replace(Held::Lock(grant.clone()));
-        Ok(grant)
+        self.held.send_replace(Held::lock(&grant));
+        Ok(grant.token())
     }
 }
 
@@ -82,8 +111,17 @@ impl Handle {
 pub struct Works(Mutex<Vec<Option<Arc<Handle>>>>);
 
 impl Works {
-    /// Registers a work for command `id`, and emits `started`.
-    pub fn start(&self, id: u64, held: Held, guard: Option<Guard>) -> Work {
+    /// Starts the work of a lock or a term.
+    pub fn start_under(&self, id: u64, grant: Grant, guard: Option<Guard>) -> Work {
+        let work = self.start(id, Held::lock(&grant), json!({}));
+        let handle = self.get(work.number);
+        *handle.grant.lock() = Some(grant);
+        *handle.guard.lock() = guard;
+        work
+    }
+
+    /// Registers a work for command `id`, and emits `started` with `fields`.
+    pub fn start(&self, id: u64, held: Held, mut fields: Value) -> Work {
         let (sender, instructions) = mpsc::unbounded_channel();
         let (current, changes) = watch::channel(held.clone());
         let mut works = self.0.lock();
@@ -92,25 +130,17 @@ impl Works {
             id,
             held: current,
             instructions: sender,
-            guard: Mutex::new(guard),
+            guard: Mutex::default(),
+            grant: Mutex::default(),
             last_error: Mutex::default(),
         })));
-        let fields = match &held {
-            Held::Lock(grant) => json!({"work": number, "token": grant.token().get().to_string()}),
-            Held::Job(job) => json!({
-                "work": number,
-                "token": job.token().get().to_string(),
-                "job": job.id().to_string(),
-                "payload": from_bytes(job.payload()),
-                "attempt": job.attempt(),
-                "last_error": job.last_error().unwrap_or_default(),
-            }),
-            Held::Shard(shard) => json!({
-                "work": number,
-                "token": shard.token().get().to_string(),
-                "shard": shard.id(),
-            }),
+        let token = match &held {
+            Held::Lock { token, .. } => *token,
+            Held::Job(job) => job.token(),
+            Held::Shard(shard) => shard.token(),
         };
+        fields["work"] = number.into();
+        fields["token"] = token.get().to_string().into();
         emit(Some(id), "started", fields);
         Work {
             id,
@@ -138,20 +168,18 @@ impl Works {
         }
     }
 
-    /// Returns the numbers of the works that are not running.
-    pub fn idle(&self) -> Vec<usize> {
+    /// Drops the guards that no work uses or watches, as the caller of a shutdown must.
+    pub fn drop_idle_guards(&self) {
         let works = self.0.lock();
-        let is_idle = |number: &usize| {
-            works[*number]
-                .as_ref()
-                .is_some_and(|it| it.instructions.is_closed())
-        };
-        (0..works.len()).filter(is_idle).collect()
+        let idle = works.iter().flatten().filter(|it| it.held.is_closed());
+        idle.for_each(|it| drop(it.end()));
     }
 
-    /// Drops a handle, which keeps the client's connection open.
-    pub fn forget(&self, number: usize) {
-        self.0.lock()[number] = None;
+    /// Drops the jobs and shards of ended work, which keep the client's connections open.
+    pub fn forget_ended(&self) {
+        for work in self.0.lock().iter_mut() {
+            work.take_if(|it| it.held.is_closed() && !matches!(it.held(), Held::Lock { .. }));
+        }
     }
 }
 
@@ -227,7 +255,10 @@ impl Drop for Work {
 
 async fn stopped(held: &Held) {
     match held {
-        Held::Lock(grant) => _ = grant.lost().await,
+        Held::Lock { signal, .. } => {
+            let signal = signal.lock().clone();
+            signal.await;
+        }
         Held::Job(job) => _ = job.stopped().await,
         Held::Shard(shard) => shard.stopping().await,
     }
@@ -236,6 +267,6 @@ async fn stopped(held: &Held) {
 async fn shard_lost(held: &Held) {
     match held {
         Held::Shard(shard) => _ = shard.lost().await,
-        Held::Lock(_) | Held::Job(_) => pending().await,
+        Held::Lock { .. } | Held::Job(_) => pending().await,
     }
 }
