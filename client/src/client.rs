@@ -16,6 +16,7 @@ use crate::connection::{Connector, Dialer, Raw, connector};
 use crate::core::{Core, RequestPolicy, call};
 use crate::endpoints::Endpoints;
 use crate::floor::Floor;
+use crate::lane::{Lane, Owner};
 use crate::mailbox::Mailbox;
 use crate::namespace::Namespace;
 use crate::parts::Parts;
@@ -28,6 +29,7 @@ use crate::{Delete, Error, Get, Options, Put, Tls, Txn, Watch, WatchError, Watch
 /// State shared by all clones of a client.
 pub(crate) struct Shared {
     pub(crate) core: Arc<Core>,
+    pub(crate) owner: Owner,
     /// Channel to the watch task, which is spawned on first use.
     watches: Mutex<Option<mpsc::UnboundedSender<Command>>>,
     next_watch: AtomicU64,
@@ -170,20 +172,22 @@ impl Client {
         let dialer = Arc::new(Dialer::new(options.clone(), tls, connector)?);
         let endpoints = Endpoints::new(endpoints, &dialer)?;
         let core = Core {
-            endpoints,
+            endpoints: Arc::new(endpoints),
+            lane: Lane::default(),
             options,
             dialer,
             token,
             incarnation: Default::default(),
             floor: Floor::default(),
         };
-        Ok(Self::of(core, namespace))
+        Ok(Self::of(core, namespace, Owner::default()))
     }
 
-    fn of(core: Core, namespace: Namespace) -> Self {
+    fn of(core: Core, namespace: Namespace, owner: Owner) -> Self {
         Self {
             shared: Arc::new(Shared {
                 core: Arc::new(core),
+                owner,
                 watches: Mutex::new(None),
                 next_watch: AtomicU64::new(0),
                 renewals: Mutex::new(None),
@@ -200,15 +204,13 @@ impl Client {
     /// [`Error::Invalid`] if `endpoint` is not a valid address.
     pub fn at(&self, endpoint: impl AsRef<str>) -> Result<Self, Error> {
         let core = &self.shared.core;
-        let core = Core {
-            endpoints: Endpoints::new([endpoint], &core.dialer)?,
-            options: core.options.clone(),
-            dialer: core.dialer.clone(),
-            token: core.token.another(),
-            incarnation: Default::default(),
-            floor: Floor::default(),
-        };
-        Ok(Self::of(core, self.namespace.clone()))
+        let endpoints = Endpoints::new([endpoint], &core.dialer)?;
+        let core = core.separate(endpoints, core.token.another());
+        Ok(Self::of(
+            core,
+            self.namespace.clone(),
+            self.shared.owner.clone(),
+        ))
     }
 
     /// Returns a client that authenticates with `token` instead of a password. The token is a JSON Web Token or a token issued
@@ -220,15 +222,41 @@ impl Client {
     /// [`Error::Invalid`] if `token` contains characters that are not valid in an HTTP header.
     pub fn with_token(&self, token: impl AsRef<str>) -> Result<Self, Error> {
         let core = &self.shared.core;
-        let core = Core {
-            endpoints: Endpoints::new(core.endpoints.texts(), &core.dialer)?,
-            options: core.options.clone(),
-            dialer: core.dialer.clone(),
-            token: Token::given(token.as_ref())?,
-            incarnation: Default::default(),
-            floor: Floor::default(),
-        };
-        Ok(Self::of(core, self.namespace.clone()))
+        let endpoints = Endpoints::new(core.endpoints.texts(), &core.dialer)?;
+        let core = core.separate(endpoints, Token::given(token.as_ref())?);
+        Ok(Self::of(
+            core,
+            self.namespace.clone(),
+            self.shared.owner.clone(),
+        ))
+    }
+
+    /// Returns a client whose connections, logins, lease renewals and watches run on `runtime`, so
+    /// that they continue while the caller's runtime is blocked. Its calls fail once `runtime` has
+    /// shut down. To prevent that, pass an `owner` that keeps the runtime running: it is dropped with
+    /// the last clone, watcher or stream of the new client, not counting [`raw`](Self::raw).
+    ///
+    /// Both clients share their endpoints and auth token, and fail over together.
+    #[must_use]
+    pub fn on_runtime(
+        &self,
+        runtime: tokio::runtime::Handle,
+        owner: impl Send + Sync + 'static,
+    ) -> Self {
+        if self.is_simulated() {
+            return self.clone();
+        }
+        let core = self.shared.core.in_lane(Lane::on(runtime));
+        Self {
+            error_context: self.error_context.clone(),
+            ..Self::of(core, self.namespace.clone(), Owner::new(owner))
+        }
+    }
+
+    /// Whether this thread runs a deterministic simulation, which allows no other thread.
+    #[doc(hidden)]
+    pub fn is_simulated(&self) -> bool {
+        crate::simulation::time().is_some()
     }
 
     /// Returns a clone that prepends `prefix` to every key. Namespaces nest: `prefix` follows this client's own namespace.
@@ -344,7 +372,7 @@ impl Client {
         };
         let stream = call!(self, policy, KvClient.range_stream(request))?;
         Ok(RangeParts {
-            parts: Parts::new(stream),
+            parts: Parts::new(stream, self),
             namespace: self.namespace.clone(),
         })
     }
@@ -438,10 +466,19 @@ impl Client {
         let id = self.shared.next_watch.fetch_add(1, Ordering::Relaxed);
         let mailbox = Arc::new(Mailbox::new(options.watch_buffer));
         let (created, confirmation) = oneshot::channel();
-        let hub = served("watch", &self.shared.watches, |commands| {
-            watch_hub::serve(self.shared.core.clone(), commands)
-        });
-        let mut watcher = Watcher::new(id, mailbox.clone(), hub.clone(), confirmation);
+        let hub = served(
+            "watch",
+            &self.shared.core.lane,
+            &self.shared.watches,
+            |commands| watch_hub::serve(self.shared.core.clone(), commands),
+        );
+        let mut watcher = Watcher::new(
+            id,
+            mailbox.clone(),
+            hub.clone(),
+            confirmation,
+            self.shared.owner.clone(),
+        );
         let _ = hub.send(Command::Begin(Box::new(Begin {
             id,
             request,
@@ -476,9 +513,12 @@ impl Client {
 
     /// Returns the channel to the lease renewal task.
     pub(crate) fn renewals(&self) -> mpsc::UnboundedSender<renewals::RenewalRequest> {
-        served("lease renewal", &self.shared.renewals, |requests| {
-            renewals::serve(self.shared.core.clone(), requests)
-        })
+        served(
+            "lease renewal",
+            &self.shared.core.lane,
+            &self.shared.renewals,
+            |requests| renewals::serve(self.shared.core.clone(), requests),
+        )
     }
 }
 
@@ -486,6 +526,7 @@ impl Client {
 /// runtime.
 fn served<T, F: Future<Output = ()> + Send + 'static>(
     what: &'static str,
+    lane: &Lane,
     sender: &Mutex<Option<mpsc::UnboundedSender<T>>>,
     serve: impl FnOnce(mpsc::UnboundedReceiver<T>) -> F,
 ) -> mpsc::UnboundedSender<T> {
@@ -495,7 +536,7 @@ fn served<T, F: Future<Output = ()> + Send + 'static>(
     }
     let (new, receiver) = mpsc::unbounded_channel();
     let task = AssertUnwindSafe(serve(receiver)).catch_unwind();
-    tokio::spawn(task.map(move |result| {
+    lane.spawn(task.map(move |result| {
         if result.is_err() {
             tracing::error!("the {what} task panicked; the next request restarts it");
         }

@@ -90,6 +90,14 @@ impl Dialer {
         })
     }
 
+    /// Fails if `address` needs TLS, and neither this build nor a custom transport provides it.
+    pub(crate) fn check(&self, address: &Address) -> Result<(), Error> {
+        match address.tls && self.connector.is_none() {
+            true => tls::require(format_args!("cannot connect to {address}")),
+            false => Ok(()),
+        }
+    }
+
     /// Has the next dial also look up `address`, so that a failover to it does not depend on DNS.
     pub(crate) fn prepare(&self, address: &Address) {
         if let (Target::Tcp { host, .. }, None) = (&address.target, &self.connector) {
@@ -166,12 +174,7 @@ impl Dialer {
             return opened
                 .map_err(|why| format!("{why} (if the server uses TLS, use https://HOST:PORT)"));
         }
-        let (connector, name) = self.tls.connector()?;
-        let name = tls::server_name(name, &address.host)?;
-        let stream = connector
-            .connect(name, stream)
-            .await
-            .map_err(|error| tls::explain(&error))?;
+        let stream = self.tls.connect(stream, &address.host).await?;
         handshake(&self.options, stream).await
     }
 }
@@ -247,6 +250,7 @@ impl Connection {
 
 /// A transport error. It is the source of the [`tonic::Status`] that the call returns.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum SendError {
     /// No part of the request was sent, so it is safe to retry.
     #[error("the connection was closed before the request was sent")]

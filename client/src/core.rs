@@ -9,8 +9,10 @@ use tonic::{Response, Status};
 
 use crate::connection::{Connection, Dialer, Raw};
 use crate::endpoints::{Endpoint, Endpoints, backoff};
+use crate::error::reason;
 use crate::floor::Floor;
 use crate::incarnation::Incarnation;
+use crate::lane::Lane;
 use crate::retry::{self, Effect, Failure, Next};
 use crate::token::{Token, TokenError};
 use crate::{Error, Options, Refusal};
@@ -51,7 +53,8 @@ pub(crate) struct RequestPolicy {
 
 /// State shared by a client's clones and its watch and renewal tasks.
 pub(crate) struct Core {
-    pub(crate) endpoints: Endpoints,
+    pub(crate) endpoints: Arc<Endpoints>,
+    pub(crate) lane: Lane,
     pub(crate) options: Arc<Options>,
     pub(crate) dialer: Arc<Dialer>,
     pub(crate) token: Token,
@@ -59,7 +62,39 @@ pub(crate) struct Core {
     pub(crate) floor: Floor,
 }
 
+impl Drop for Core {
+    fn drop(&mut self) {
+        self.endpoints.close(&self.lane);
+    }
+}
+
 impl Core {
+    /// Returns the state of a client that shares only options, dialer and runtime with this one.
+    pub(crate) fn separate(&self, endpoints: Endpoints, token: Token) -> Self {
+        Self {
+            endpoints: Arc::new(endpoints),
+            lane: self.lane.clone(),
+            options: self.options.clone(),
+            dialer: self.dialer.clone(),
+            token,
+            incarnation: Incarnation::default(),
+            floor: Floor::default(),
+        }
+    }
+
+    /// Returns the state of the same client in another lane.
+    pub(crate) fn in_lane(&self, lane: Lane) -> Self {
+        Self {
+            endpoints: self.endpoints.clone(),
+            lane,
+            options: self.options.clone(),
+            dialer: self.dialer.clone(),
+            token: self.token.for_another_lane(),
+            incarnation: self.incarnation.clone(),
+            floor: self.floor.for_another_lane(),
+        }
+    }
+
     /// Sends a request, and retries until it succeeds, a retry is unsafe or pointless, or the timeout elapses.
     pub(crate) async fn call<T, F, Fut>(&self, policy: RequestPolicy, send: F) -> Result<T, Error>
     where
@@ -134,7 +169,7 @@ impl Core {
                     if reauthentications > MAX_REAUTHENTICATIONS || !self.token.is_wanted() {
                         return Err(refused(&status, unknown_outcome));
                     }
-                    self.token.rejected(token.as_ref()).await;
+                    self.token.rejected(token.as_ref());
                 }
                 Next::Retry
                     if failure == Failure::NotDone && self.is_only_endpoint_a_learner(&status) =>
@@ -143,12 +178,16 @@ impl Core {
                 }
                 // Only this request backs off. The client's releases and renewals must not wait with it.
                 Next::Retry if retry::is_shed(&status) => {
-                    self.endpoints.overloaded(&endpoint, text());
+                    // Baton's clients stay, because their handshakes would add to the load. A member
+                    // of etcd sheds requests because it lags behind the others.
+                    if reason(&status).is_none() {
+                        self.endpoints.overloaded(&endpoint, text());
+                    }
                     let pause = tokio::time::sleep(backoff(times_shed));
                     times_shed += 1;
                     let until = deadline.unwrap_or(taken + self.options.request_timeout);
                     if within(Some(until), pause).await.is_none() {
-                        return Err(match Refusal::of(&status).is_rate_limited() {
+                        return Err(match Refusal::from(&status).is_rate_limited() {
                             true => refused(&status, unknown_outcome),
                             false => self.timeout_error(started, unknown_outcome),
                         });
@@ -176,8 +215,7 @@ impl Core {
 
     /// Whether retrying is pointless because the only endpoint is a learner.
     fn is_only_endpoint_a_learner(&self, status: &Status) -> bool {
-        self.endpoints.count() == 1
-            && status.message() == "etcdserver: rpc not supported for learner"
+        self.endpoints.count() == 1 && Refusal::from(status).is_from_learner()
     }
 
     /// Waits for a connected endpoint and an auth token. Fails only if the server rejects the credentials. Cancel safe.
@@ -221,9 +259,9 @@ impl Core {
     /// slow endpoint is ready when its turn comes again.
     async fn connection(&self, endpoint: &Endpoint) -> Result<Connection, String> {
         if self.endpoints.count() == 1 || endpoint.is_failing() {
-            return endpoint.connection().await;
+            return endpoint.connection(&self.lane).await;
         }
-        let connected = tokio::time::timeout(FAILOVER_DELAY, endpoint.connection()).await;
+        let connected = tokio::time::timeout(FAILOVER_DELAY, endpoint.connection(&self.lane)).await;
         connected
             .unwrap_or_else(|_| Err(self.dialer.timeout_error(&endpoint.address, FAILOVER_DELAY)))
     }
@@ -238,7 +276,7 @@ impl Core {
             token: None,
             require_leader: false,
         };
-        self.token.get(via, timeout).await
+        self.token.get(via, timeout, &self.lane).await
     }
 
     fn timeout_error(&self, started: Instant, unknown_outcome: Option<String>) -> Error {
@@ -259,7 +297,7 @@ impl Core {
 
 /// Converts a rejection into an error. The outcome is unknown if an earlier attempt may have taken effect.
 fn refused(status: &Status, unknown_outcome: Option<String>) -> Error {
-    let refusal = Refusal::of(status);
+    let refusal = Refusal::from(status);
     match unknown_outcome {
         // Any key from an earlier attempt was deleted with the lease.
         Some(_) if refusal.is_lease_not_found() || refusal.is_session_expired() => refusal.into(),

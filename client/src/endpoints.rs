@@ -1,5 +1,6 @@
 //! Endpoint selection and failover, with backoff for failed endpoints.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -13,6 +14,7 @@ use tokio::time::Instant;
 use crate::Error;
 use crate::address::Address;
 use crate::connection::{Connection, Dialer};
+use crate::lane::{Lane, SHUT_DOWN};
 use crate::peers::{FailedPeers, Peer};
 use crate::simulation::chance;
 
@@ -37,7 +39,8 @@ pub(crate) struct Endpoint {
 
 #[derive(Default)]
 struct State {
-    opening: Option<Opening>,
+    /// The connection of each [`Lane`].
+    openings: BTreeMap<u64, Opening>,
     /// Consecutive failures since the last response.
     failures: u32,
     /// End of the current backoff.
@@ -62,22 +65,19 @@ impl Endpoint {
     ///
     /// # Errors
     /// A description of why the connection attempt failed.
-    pub(crate) async fn connection(&self) -> Result<Connection, String> {
+    pub(crate) async fn connection(&self, lane: &Lane) -> Result<Connection, String> {
+        let is_usable = |opening: &&Opening| match opening.peek() {
+            None => true,
+            Some(Ok(connection)) => !connection.is_closed(),
+            Some(Err(_)) => false,
+        };
         let opening = {
-            let mut state = self.state.lock();
-            let usable = state
-                .opening
-                .as_ref()
-                .filter(|opening| match opening.peek() {
-                    None => true,
-                    Some(Ok(connection)) => !connection.is_closed(),
-                    Some(Err(_)) => false,
-                });
-            match usable {
+            let openings = &mut self.state.lock().openings;
+            match openings.get(&lane.id).filter(is_usable) {
                 Some(opening) => opening.clone(),
                 None => {
-                    let opening = self.open();
-                    state.opening = Some(opening.clone());
+                    let opening = self.open(lane);
+                    openings.insert(lane.id, opening.clone());
                     opening
                 }
             }
@@ -87,13 +87,13 @@ impl Endpoint {
 
     /// Opens a connection that no other request uses. If the name has several addresses, successive
     /// calls try them in turn, and the one in use last.
-    pub(crate) async fn second_connection(&self) -> Result<Connection, String> {
+    pub(crate) async fn second_connection(&self, lane: &Lane) -> Result<Connection, String> {
         let try_last = |opened: &Result<Connection, String>| {
             if let Some(peer) = opened.as_ref().ok().and_then(|it| it.peer) {
                 self.failed_peers.insert(peer);
             }
         };
-        let in_use = self.state.lock().opening.clone();
+        let in_use = self.state.lock().openings.get(&lane.id).cloned();
         if let Some(opened) = in_use.as_ref().and_then(Shared::peek) {
             try_last(opened);
         }
@@ -105,14 +105,18 @@ impl Endpoint {
         opened
     }
 
-    fn open(&self) -> Opening {
+    fn open(&self, lane: &Lane) -> Opening {
         let address = self.address.clone();
         let dialer = self.dialer.clone();
         let failed = self.failed_peers.clone();
         // Spawned so that the attempt continues if its callers are canceled.
-        let opening = tokio::spawn(async move { dialer.open(address, &failed).await });
+        let opening = lane.spawn(async move { dialer.open(address, &failed).await });
         opening
-            .map(|opened| opened.unwrap_or_else(|error| Err(error.to_string())))
+            .map(|opened| match opened {
+                Ok(opened) => opened,
+                Err(error) if error.is_cancelled() => Err(SHUT_DOWN.to_owned()),
+                Err(error) => Err(error.to_string()),
+            })
             .boxed()
             .shared()
     }
@@ -148,12 +152,20 @@ impl Endpoint {
             self.failed_peers.insert(peer);
         }
         let address = |peer: Option<Peer>| peer.map(|peer| peer.address);
-        let is_affected = |opening: &mut Opening| match opening.peek() {
+        let is_affected = |opening: &Opening| match opening.peek() {
             None => false,
             Some(Ok(connection)) => address(connection.peer) == address(peer),
             Some(Err(_)) => true,
         };
-        drop(self.state.lock().opening.take_if(is_affected));
+        let openings = &mut self.state.lock().openings;
+        openings.retain(|_, opening| !is_affected(opening));
+    }
+
+    /// Records for error messages that a response is overdue. Requests stay at the endpoint.
+    pub(crate) fn record_delay(&self, why: String) {
+        let mut state = self.state.lock();
+        state.last_failure = Some(why);
+        state.failures = state.failures.max(1);
     }
 
     /// Subscribes to this endpoint's future timeouts.
@@ -275,9 +287,14 @@ impl Endpoints {
     }
 
     /// Sends later requests to `endpoint`, over a connection that has just served one.
-    pub(crate) fn fail_over_to(&self, endpoint: &Arc<Endpoint>, connection: Connection) {
+    pub(crate) fn fail_over_to(
+        &self,
+        endpoint: &Arc<Endpoint>,
+        lane: &Lane,
+        connection: Connection,
+    ) {
         let opened = std::future::ready(Ok(connection)).boxed().shared();
-        endpoint.state.lock().opening = Some(opened);
+        endpoint.state.lock().openings.insert(lane.id, opened);
         endpoint.record_response();
         self.prefer(endpoint);
     }
@@ -288,6 +305,13 @@ impl Endpoints {
         let list = self.list.read();
         if let Some(index) = list.iter().position(|other| Arc::ptr_eq(other, endpoint)) {
             self.preferred.store(index + 1, Ordering::Relaxed);
+        }
+    }
+
+    /// Drops the connections of a lane.
+    pub(crate) fn close(&self, lane: &Lane) {
+        for endpoint in self.list.read().iter() {
+            endpoint.state.lock().openings.remove(&lane.id);
         }
     }
 
@@ -359,6 +383,7 @@ fn parse<E: AsRef<str>>(
     let mut list: Vec<Arc<Endpoint>> = Vec::new();
     for text in texts {
         let address = Address::parse(text.as_ref())?;
+        dialer.check(&address)?;
         let same = |endpoint: &&Arc<Endpoint>| {
             endpoint.address.target == address.target && endpoint.address.tls == address.tls
         };

@@ -1,5 +1,6 @@
 //! The one question that a client asks its cluster: is it etcd, or a Baton that is new enough?
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -23,30 +24,43 @@ const ETCD_RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Cached result of `GetCapabilities`. Errors are not cached, so a client survives an upgrade.
 #[derive(Default)]
 pub(crate) struct Floor {
-    is_met: AtomicBool,
+    is_met: Arc<AtomicBool>,
     /// Locked during the request, so that concurrent first calls share its result.
     is_etcd_until: tokio::sync::Mutex<Option<Instant>>,
 }
 
 impl Floor {
+    pub(crate) fn for_another_lane(&self) -> Self {
+        Self {
+            is_met: self.is_met.clone(),
+            ..Self::default()
+        }
+    }
+
     pub(crate) fn is_met(&self) -> bool {
         self.is_met.load(Ordering::Relaxed)
     }
 }
 
 impl Client {
-    /// Returns whether this client can use the job queue, counter and shard RPCs of `baton.v1`. It
-    /// cannot on etcd, behind etcd's gRPC proxy, or in a namespace. The client caches the result.
+    /// Returns whether the server is Baton, and not etcd or etcd's gRPC proxy. The client asks the
+    /// server for its capabilities, and caches the result.
     ///
     /// # Errors
     /// A refusal that [is unimplemented](Refusal::is_unimplemented) if the cluster runs a release
     /// of Baton that is too old for this client. Otherwise see [`Error`].
-    pub async fn has_baton_api(&self) -> Result<bool, Error> {
-        if self.is_namespaced() {
-            return Ok(false);
-        }
+    pub async fn is_baton(&self) -> Result<bool, Error> {
         let core = &self.shared.core;
         Ok(core.floor.is_met() || core.is_baton().await?)
+    }
+
+    /// Returns whether this client can use the job queue, counter and shard RPCs of `baton.v1`: the
+    /// server [is Baton](Self::is_baton), and the client has no namespace.
+    ///
+    /// # Errors
+    /// See [`is_baton`](Self::is_baton).
+    pub async fn has_baton_api(&self) -> Result<bool, Error> {
+        Ok(!self.is_namespaced() && self.is_baton().await?)
     }
 }
 
@@ -117,6 +131,5 @@ fn too_old(capabilities: &v1::Capabilities) -> Error {
 }
 
 fn unsupported(message: String) -> Error {
-    let code = Code::Unimplemented;
-    Error::Refused(Refusal { code, message })
+    Refusal::new(Code::Unimplemented, message).into()
 }

@@ -15,7 +15,7 @@ use crate::retry::Rpc;
 use crate::simulation::chance;
 use crate::{Client, Error};
 
-const UNRESPONSIVE: &str = "the endpoint stopped responding";
+pub(crate) const UNRESPONSIVE: &str = "the endpoint stopped responding";
 
 /// The ID of a write. Any member deduplicates a retry that has the same ID, and returns the first response.
 ///
@@ -221,7 +221,7 @@ impl Client {
         policy
     }
 
-    async fn job_call<T, F>(
+    pub(crate) async fn job_call<T, F>(
         &self,
         policy: RequestPolicy,
         send: impl Fn(Raw) -> F,
@@ -242,7 +242,7 @@ impl Client {
     }
 
     /// Resolves when another request to the endpoint in use times out, which a call that is waiting would not notice.
-    async fn endpoint_times_out(&self) {
+    pub(crate) async fn endpoint_times_out(&self) {
         let endpoints = &self.shared.core.endpoints;
         let endpoint = match endpoints.choose() {
             Choice::Now(endpoint) => endpoint,

@@ -70,8 +70,9 @@ impl Client {
 
     /// Like [`renew`](Self::renew), but leaves a hung member before a lease of this `ttl` expires.
     ///
-    /// If the stream is silent for a tenth of `ttl`, at most 1.5 s, the client also sends renewals
+    /// If the stream is silent for 10 to 15% of `ttl`, at most 1.5 s, the client also sends renewals
     /// on new connections, with backoff. It fails over if one of those gets the first response.
+    /// Otherwise the stream stays open for the whole request timeout, so a slow response counts.
     ///
     /// # Errors
     /// See [`Error`]. A renewal is always safe to retry.

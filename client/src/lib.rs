@@ -87,7 +87,8 @@
 //! Do not mix Baton members with etcd or its gRPC proxy in the endpoints of one client.
 //!
 //! # Runtime
-//! The client needs a tokio runtime with time and IO enabled.
+//! The client needs a tokio runtime with time and IO enabled. Its connections run on the runtime of
+//! the call that opens them, unless you choose one with [`Client::on_runtime`].
 
 mod address;
 mod auth;
@@ -105,6 +106,7 @@ mod incarnation;
 mod inspect;
 mod jobs;
 mod kv;
+mod lane;
 mod lease;
 mod lock;
 mod mailbox;
@@ -117,6 +119,7 @@ mod peers;
 #[doc(hidden)]
 pub mod platform;
 mod preface;
+mod queue_management;
 mod quotas;
 mod renewals;
 mod resume_point;
@@ -133,6 +136,7 @@ mod watch;
 mod watch_hub;
 
 pub use baton_proto::etcdserverpb as pb;
+pub use baton_proto::v1::error::Reason;
 pub use baton_proto::{authpb, mvccpb, v1, v3electionpb, v3lockpb};
 pub use tonic::{Code, Status};
 

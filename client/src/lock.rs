@@ -233,7 +233,7 @@ impl Observer {
                 Err(status) => match retry::classify(&status) {
                     Failure::Refused | Failure::Failed | Failure::Unauthenticated => {
                         self.stream = None;
-                        return Err(Refusal::of(&status).into());
+                        return Err(Refusal::from(&status).into());
                     }
                     Failure::NotDone | Failure::Unknown => status.message().to_owned(),
                 },

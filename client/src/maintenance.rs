@@ -107,7 +107,7 @@ impl Client {
             policy,
             MaintenanceClient.snapshot(pb::SnapshotRequest {})
         );
-        Ok(Parts::new(stream?))
+        Ok(Parts::new(stream?, self))
     }
 
     /// Transfers Raft leadership to the member `target_id`. The request must be sent to the current leader.

@@ -21,10 +21,7 @@ pub(crate) struct Namespace {
 
 /// The server's error for an empty key. The client returns it itself, because the prefix would make the key non-empty.
 fn no_key() -> Error {
-    Error::Refused(Refusal {
-        code: Code::InvalidArgument,
-        message: "etcdserver: key is not provided".to_owned(),
-    })
+    Refusal::new(Code::InvalidArgument, "etcdserver: key is not provided").into()
 }
 
 impl Namespace {

@@ -6,6 +6,7 @@ use crate::Error;
 
 /// A batch of events, or a progress notification, received by a [`Watcher`](crate::Watcher).
 #[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
 pub struct Notification {
     /// The revision up to which all events have been delivered, counting those in this notification.
     pub revision: i64,

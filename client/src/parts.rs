@@ -4,18 +4,23 @@ use std::time::Duration;
 
 use tonic::Streaming;
 
+use crate::lane::Owner;
 use crate::retry::{self, Failure};
-use crate::{Error, Refusal};
+use crate::{Client, Error, Refusal};
 
 /// A response that the server streams in chunks. Dropping it cancels the stream.
 #[derive(Debug)]
 pub struct Parts<T> {
     stream: Streaming<T>,
+    _owner: Owner,
 }
 
 impl<T> Parts<T> {
-    pub(crate) fn new(stream: Streaming<T>) -> Self {
-        Self { stream }
+    pub(crate) fn new(stream: Streaming<T>, client: &Client) -> Self {
+        Self {
+            stream,
+            _owner: client.shared.owner.clone(),
+        }
     }
 
     /// Returns the next chunk, or `None` at the end. Cancel safe.
@@ -28,7 +33,7 @@ impl<T> Parts<T> {
             .await
             .map_err(|status| match retry::classify(&status) {
                 Failure::Refused | Failure::Unauthenticated | Failure::Failed => {
-                    Refusal::of(&status).into()
+                    Refusal::from(&status).into()
                 }
                 Failure::NotDone | Failure::Unknown => Error::Unavailable {
                     waited: Duration::ZERO,

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use pb::kv_client::KvClient;
 
 use crate::retry::{self, Failure};
-use crate::{Error, Raw, Refusal, WatchError};
+use crate::{Error, Raw, WatchError};
 
 /// Number of keys in a sample of the watched range.
 const SAMPLE_KEYS: i64 = 8;
@@ -219,9 +219,7 @@ async fn read(via: &Raw, request: pb::RangeRequest) -> Result<Option<pb::RangeRe
             Err(status) => status,
         };
         // Failing over would make every other watch of the client repeat its check.
-        if status.message() == "etcdserver: too many requests"
-            || Refusal::of(&status).is_rate_limited()
-        {
+        if retry::is_shed(&status) {
             tokio::time::sleep(OVERLOAD_PAUSE).await;
             continue;
         }

@@ -3,11 +3,12 @@
 use std::error::Error as _;
 
 use baton_proto::etcdserverpb as pb;
+use baton_proto::v1::error::Reason;
 use pb::request_op::Request;
 use tonic::{Code, Status};
 
-use crate::Refusal;
 use crate::connection::SendError;
+use crate::error::{needs_token, reason};
 
 /// A request's effect on the cluster, which determines whether a retry is safe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -153,9 +154,7 @@ pub(crate) fn classify(status: &Status) -> Failure {
         return classify_transport(status);
     }
     match status.message() {
-        "etcdserver: invalid auth token"
-        | "etcdserver: revision of auth store is old"
-        | "etcdserver: user name is empty" => return Failure::Unauthenticated,
+        text if needs_token(text) => return Failure::Unauthenticated,
         // These occur before anything is proposed: the member is overloaded, has no leader or has the wrong role, or a load
         // balancer has no backends.
         _ if is_shed(status) => return Failure::NotDone,
@@ -186,6 +185,8 @@ pub(crate) fn classify(status: &Status) -> Failure {
         _ => {}
     }
     match status.code() {
+        // The member is full or out of service.
+        Code::Unavailable if reason(status) == Some(Reason::Unavailable) => Failure::NotDone,
         Code::InvalidArgument
         | Code::NotFound
         | Code::AlreadyExists
@@ -205,12 +206,8 @@ pub(crate) fn classify(status: &Status) -> Failure {
 
 /// Whether a healthy member rejected the request because of its load, a recovery or the user's rate limit.
 pub(crate) fn is_shed(status: &Status) -> bool {
-    matches!(
-        status.message(),
-        "etcdserver: too many requests"
-            | baton_proto::AWAITING_OLD_HOLDER
-            | baton_proto::MEMORY_BUSY
-    ) || Refusal::of(status).is_rate_limited()
+    reason(status) == Some(Reason::Overloaded)
+        || status.message() == "etcdserver: too many requests"
 }
 
 /// Classifies a transport error by whether the server can have processed the request.
@@ -401,6 +398,20 @@ mod tests {
                 expected,
                 "{code:?} {text:?}"
             );
+        }
+    }
+
+    #[test]
+    fn batons_reason_tells_whether_an_unavailable_member_did_anything() {
+        for (reason, expected) in [
+            ("UNAVAILABLE", Failure::NotDone),
+            ("OVERLOADED", Failure::NotDone),
+            ("OUTCOME_UNKNOWN", Failure::Unknown),
+        ] {
+            let mut status = Status::unavailable("any text");
+            let metadata = status.metadata_mut();
+            metadata.insert("baton-error", reason.parse().unwrap());
+            assert_eq!(classify(&status), expected, "{reason}");
         }
     }
 

@@ -1,14 +1,15 @@
 //! Exchanges a user name and password for an auth token.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
 use http::HeaderValue;
+use parking_lot::Mutex;
 use pb::auth_client::AuthClient;
-use tokio::sync::Mutex;
-use tonic::Code;
 
 use crate::connection::Raw;
+use crate::lane::{Lane, SHUT_DOWN};
 use crate::retry::{self, Failure};
 use crate::{Credentials, Error, Refusal};
 
@@ -30,10 +31,13 @@ enum State {
 }
 
 /// A client's auth token, shared by all endpoints. It is either supplied by the user or fetched on first use.
+#[derive(Clone)]
 pub(crate) struct Token {
     given: Option<HeaderValue>,
     credentials: Option<Credentials>,
-    state: Mutex<State>,
+    state: Arc<Mutex<State>>,
+    /// Locked during a login, so that concurrent calls share its token.
+    login: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Token {
@@ -41,7 +45,8 @@ impl Token {
         Self {
             given: None,
             credentials,
-            state: Mutex::new(State::Missing),
+            state: Arc::new(Mutex::new(State::Missing)),
+            login: Arc::default(),
         }
     }
 
@@ -66,6 +71,14 @@ impl Token {
         }
     }
 
+    /// Shares the token with a client that must not wait for this one's logins.
+    pub(crate) fn for_another_lane(&self) -> Self {
+        Self {
+            login: Arc::default(),
+            ..self.clone()
+        }
+    }
+
     /// Returns the name of the user that logs in with a password.
     pub(crate) fn user(&self) -> Option<&str> {
         self.credentials.as_ref().map(|it| it.user.as_str())
@@ -82,19 +95,42 @@ impl Token {
         &self,
         via: Raw,
         limit: Duration,
+        lane: &Lane,
     ) -> Result<Option<HeaderValue>, TokenError> {
         let Some(credentials) = &self.credentials else {
             return Ok(self.given.clone());
         };
-        let mut state = self.state.lock().await;
-        match &*state {
-            State::Known(token) => return Ok(Some(token.clone())),
-            State::NotNeeded => return Ok(None),
-            State::Missing => {}
+        if let Some(token) = self.cached() {
+            return Ok(token);
+        }
+        // Not polled by the caller, whose blocked runtime would keep the lock from the renewals.
+        let login = self.clone().log_in(credentials.clone(), via, limit);
+        let result = lane.run(Box::pin(login)).await;
+        result.unwrap_or_else(|| Err(TokenError::Unavailable(SHUT_DOWN.to_owned())))
+    }
+
+    /// Returns the result of the last login, unless the server has rejected it since.
+    fn cached(&self) -> Option<Option<HeaderValue>> {
+        match &*self.state.lock() {
+            State::Known(token) => Some(Some(token.clone())),
+            State::NotNeeded => Some(None),
+            State::Missing => None,
+        }
+    }
+
+    async fn log_in(
+        self,
+        credentials: Credentials,
+        via: Raw,
+        limit: Duration,
+    ) -> Result<Option<HeaderValue>, TokenError> {
+        let _login = self.login.lock().await;
+        if let Some(token) = self.cached() {
+            return Ok(token);
         }
         let request = pb::AuthenticateRequest {
-            name: credentials.user.clone(),
-            password: credentials.password.clone(),
+            name: credentials.user,
+            password: credentials.password,
         };
         let mut client = AuthClient::new(via);
         let response = tokio::time::timeout(limit, client.authenticate(request)).await;
@@ -106,7 +142,7 @@ impl Token {
                             "the server returned an invalid auth token: {error}"
                         ))
                     })?;
-                *state = State::Known(token.clone());
+                *self.state.lock() = State::Known(token.clone());
                 return Ok(Some(token));
             }
             Ok(Err(status)) => status,
@@ -116,16 +152,13 @@ impl Token {
                 ));
             }
         };
-        let is_off = status.message() == "etcdserver: authentication is not enabled"
-            || status.code() == Code::Unimplemented;
-        if is_off {
-            *state = State::NotNeeded;
+        let refusal = Refusal::from(&status);
+        if refusal.is_auth_disabled() || refusal.is_unimplemented() {
+            *self.state.lock() = State::NotNeeded;
             return Ok(None);
         }
         match retry::classify(&status) {
-            Failure::Refused | Failure::Unauthenticated => {
-                Err(TokenError::Refused(Refusal::of(&status)))
-            }
+            Failure::Refused | Failure::Unauthenticated => Err(TokenError::Refused(refusal)),
             Failure::NotDone | Failure::Unknown | Failure::Failed => {
                 Err(TokenError::Unavailable(status.message().to_owned()))
             }
@@ -133,8 +166,8 @@ impl Token {
     }
 
     /// Invalidates a rejected token so that the next request fetches a new one. Does nothing if it was already replaced.
-    pub(crate) async fn rejected(&self, token: Option<&HeaderValue>) {
-        let mut state = self.state.lock().await;
+    pub(crate) fn rejected(&self, token: Option<&HeaderValue>) {
+        let mut state = self.state.lock();
         let is_current = match &*state {
             State::Missing => false,
             State::NotNeeded => token.is_none(),

@@ -4,6 +4,7 @@ use baton_proto::etcdserverpb as pb;
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
 
+use crate::lane::Owner;
 use crate::mailbox::Mailbox;
 use crate::watch_hub::Command;
 use crate::{Get, Notification, WatchError};
@@ -105,6 +106,7 @@ pub struct Watcher {
     hub: mpsc::UnboundedSender<Command>,
     created: Option<oneshot::Receiver<i64>>,
     created_at: i64,
+    _owner: Owner,
 }
 
 impl Watcher {
@@ -113,6 +115,7 @@ impl Watcher {
         mailbox: Arc<Mailbox>,
         hub: mpsc::UnboundedSender<Command>,
         created: oneshot::Receiver<i64>,
+        owner: Owner,
     ) -> Self {
         Self {
             id,
@@ -120,6 +123,7 @@ impl Watcher {
             hub,
             created: Some(created),
             created_at: 0,
+            _owner: owner,
         }
     }
 

@@ -21,6 +21,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Status, Streaming};
 
 use crate::core::Core;
+use crate::error::needs_token;
 use crate::mailbox::Mailbox;
 use crate::namespace::Namespace;
 use crate::retry::{self, Failure};
@@ -386,10 +387,7 @@ impl Hub {
             return Ok(());
         };
         if response.canceled {
-            let reason = response.cancel_reason.clone();
-            let wants_token = reason.contains("etcdserver: invalid auth token")
-                || reason.contains("etcdserver: revision of auth store is old")
-                || reason.contains("etcdserver: user name is empty");
+            let wants_token = needs_token(&response.cancel_reason);
             // Without a limit: a series of auth changes can outdate several new tokens in a row.
             if wants_token && may_reauthenticate {
                 return Err(Status::unauthenticated("etcdserver: invalid auth token"));
@@ -541,14 +539,16 @@ pub(crate) async fn serve(core: Arc<Core>, mut commands: mpsc::UnboundedReceiver
             }
             StreamEnd::EndpointTimedOut => {}
             StreamEnd::Failed(status) => match retry::classify(&status) {
-                Failure::Refused => hub.fail_all(&WatchError::Failed(Refusal::of(&status).into())),
+                Failure::Refused => {
+                    hub.fail_all(&WatchError::Failed(Refusal::from(&status).into()))
+                }
                 Failure::Unauthenticated if core.token.is_wanted() => {
-                    core.token.rejected(token.as_ref()).await;
+                    core.token.rejected(token.as_ref());
                     // Back off between attempts, in case the server rejects every token.
                     endpoint.failed(None, format!("{}: {}", endpoint.address, status.message()));
                 }
                 Failure::Unauthenticated => {
-                    hub.fail_all(&WatchError::Failed(Refusal::of(&status).into()));
+                    hub.fail_all(&WatchError::Failed(Refusal::from(&status).into()));
                 }
                 Failure::NotDone | Failure::Unknown | Failure::Failed => {
                     endpoint.failed(peer, format!("{}: {}", endpoint.address, status.message()));

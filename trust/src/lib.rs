@@ -6,47 +6,32 @@
 //! [`shown`] load a certificate with its private key. [`describe`] words a handshake error.
 //! [`dns`] resolves the name of a peer.
 
+#[cfg(feature = "__tls")]
 mod authorities;
+#[cfg(feature = "__tls")]
+mod credential;
 pub mod dns;
+#[cfg(feature = "__tls")]
 mod error;
-#[cfg(any(test, fuzzing))]
+#[cfg(all(feature = "__tls", any(test, fuzzing)))]
 pub mod fuzz;
+#[cfg(feature = "__tls")]
 pub mod pem;
+#[cfg(feature = "__tls")]
 mod provider;
 #[cfg(test)]
 mod tests;
+#[cfg(feature = "__tls")]
 mod verifier;
+#[cfg(feature = "__tls")]
 mod x509;
 
-use std::sync::Arc;
-
-use tokio_rustls::rustls::crypto::CryptoProvider;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
-use tokio_rustls::rustls::{Error, InconsistentKeys};
-
-pub use authorities::Authorities;
-pub use error::describe;
-pub use provider::provider;
-pub use verifier::{Anyone, Trusted};
-pub use x509::Certificate;
-
-/// Combines a certificate chain and its private key for use in handshakes. Unlike rustls, this accepts every certificate that Go
-/// can load, such as one of X.509 version 1.
-///
-/// # Errors
-/// Fails if the certificate is malformed, the key type is unsupported or the key does not match the certificate.
-#[doc(alias = "certified_key")]
-pub fn shown(
-    chain: Vec<CertificateDer<'static>>,
-    key: PrivateKeyDer<'static>,
-    provider: &CryptoProvider,
-) -> Result<Arc<SingleCertAndKey>, Error> {
-    let own = Certificate::parse(chain.first().ok_or(Error::NoCertificatesPresented)?)?;
-    own.check_key()?;
-    let key = provider.key_provider.load_private_key(key)?;
-    if key.public_key().is_some_and(|key| *key != *own.spki()) {
-        return Err(InconsistentKeys::KeyMismatch.into());
-    }
-    Ok(Arc::new(CertifiedKey::new(chain, key).into()))
-}
+#[cfg(feature = "__tls")]
+pub use self::{
+    authorities::Authorities,
+    credential::shown,
+    error::describe,
+    provider::provider,
+    verifier::{Anyone, Trusted},
+    x509::Certificate,
+};

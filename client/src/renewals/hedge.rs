@@ -20,9 +20,12 @@ use crate::connection::{Connection, Raw};
 use crate::core::Core;
 use crate::endpoints::Endpoint;
 use crate::retry::{self, Failure};
+use crate::simulation::chance;
 
 const DELAY_MIN: Duration = Duration::from_millis(100);
 const DELAY_MAX: Duration = Duration::from_millis(1500);
+/// Bounds the open hedges, and still lets a slow cluster respond.
+const HEDGE_TIMEOUT: Duration = DELAY_MAX.saturating_mul(7);
 
 /// A renewal that has succeeded on a new connection.
 pub(super) struct Winner {
@@ -56,11 +59,18 @@ impl<'a> Hedges<'a> {
 
     /// Records a new renewal of a lease with this TTL.
     pub(super) fn arm(&mut self, ttl: Duration) {
-        let delay = (ttl / 10).max(DELAY_MIN);
+        // The jitter spreads the handshakes of a member's clients.
+        let delay = (ttl / 10).clamp(DELAY_MIN, DELAY_MAX * 2 / 3);
+        let delay = delay + delay * (chance() % 512) as u32 / 1024;
         if self.delay.is_none() {
             self.since = Instant::now();
         }
         self.delay = Some(self.delay.map_or(delay, |other| other.min(delay)));
+    }
+
+    /// Whether a hedge will find a hung member.
+    pub(super) fn is_armed(&self) -> bool {
+        self.delay.is_some()
     }
 
     /// Cancels the hedges and restarts the delay.
@@ -122,10 +132,10 @@ async fn hedge(
     let first = earlier_hedges % endpoints.len();
     endpoints.rotate_left(first);
     for endpoint in endpoints {
-        if let Ok(connection) = endpoint.second_connection().await {
+        if let Ok(connection) = endpoint.second_connection(&core.lane).await {
             let sent = BootInstant::now();
             let renewal = renew(core, connection.clone(), request);
-            let response = timeout(core.options.attempt_timeout, renewal).await;
+            let response = timeout(HEDGE_TIMEOUT, renewal).await;
             return Some(Winner {
                 endpoint,
                 connection,
@@ -158,7 +168,7 @@ async fn renew(
         .as_ref()
         .is_err_and(|status| retry::classify(status) == Failure::Unauthenticated)
     {
-        core.token.rejected(token.as_ref()).await;
+        core.token.rejected(token.as_ref());
     }
     response.ok()
 }

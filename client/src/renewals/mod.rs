@@ -118,12 +118,16 @@ pub(crate) async fn serve(core: Arc<Core>, mut incoming: mpsc::UnboundedReceiver
         }
         let mut responses = Responses::open(&core, via, receiver);
         let mut last_response = Instant::now();
+        let mut is_overdue = false;
         let end = loop {
-            let silence = last_response + core.options.attempt_timeout;
+            let silence = match is_overdue {
+                true => last_response + core.options.request_timeout,
+                false => last_response + core.options.attempt_timeout,
+            };
             tokio::select! {
                 response = responses.next() => match response {
                     Ok(response) => {
-                        last_response = Instant::now();
+                        (last_response, is_overdue) = (Instant::now(), false);
                         endpoint.record_response();
                         core.endpoints.prefer(&endpoint);
                         settle(&mut pending, &response);
@@ -142,15 +146,20 @@ pub(crate) async fn serve(core: Arc<Core>, mut incoming: mpsc::UnboundedReceiver
                     }
                     None => return,
                 },
-                () = tokio::time::sleep_until(silence), if !pending.is_empty() => break StreamEnd::TimedOut(None),
+                () = tokio::time::sleep_until(silence), if !pending.is_empty() => {
+                    if is_overdue || !hedges.is_armed() {
+                        break StreamEnd::TimedOut(None);
+                    }
+                    // No hedge has done better, so the cluster may only be slow.
+                    is_overdue = true;
+                    endpoint.record_delay(timeout_error(&endpoint, last_response));
+                }
                 winner = hedges.winner(|| renewal_to_hedge(&pending)) => break StreamEnd::TimedOut(Some(Box::new(winner))),
             }
         };
         match end {
             StreamEnd::TimedOut(winner) => {
-                let (address, waited) = (&endpoint.address, last_response.elapsed());
-                let why = format!("{address}: lease renewal timed out after {waited:.1?}");
-                endpoint.timed_out(peer, why);
+                endpoint.timed_out(peer, timeout_error(&endpoint, last_response));
                 if let Some(winner) = winner {
                     adopt(&core, &mut pending, *winner);
                 }
@@ -159,13 +168,16 @@ pub(crate) async fn serve(core: Arc<Core>, mut incoming: mpsc::UnboundedReceiver
                 // Responses arrive in request order, so the rejection belongs to the oldest pending renewal.
                 Failure::Refused => {
                     if let Some(refused) = pending.pop_front() {
-                        let _ = refused.request.reply.send(Err(Refusal::of(&status).into()));
+                        let _ = refused
+                            .request
+                            .reply
+                            .send(Err(Refusal::from(&status).into()));
                     }
                 }
                 Failure::Unauthenticated => {
                     // A hedge that is logging in holds the token's lock, and is not polled here.
                     hedges.restart();
-                    core.token.rejected(token.as_ref()).await;
+                    core.token.rejected(token.as_ref());
                     if let Some(first) = pending.front_mut() {
                         first.reauthentications += 1;
                     }
@@ -173,7 +185,10 @@ pub(crate) async fn serve(core: Arc<Core>, mut incoming: mpsc::UnboundedReceiver
                     if (pending.front().is_some_and(is_lost) || !core.token.is_wanted())
                         && let Some(refused) = pending.pop_front()
                     {
-                        let _ = refused.request.reply.send(Err(Refusal::of(&status).into()));
+                        let _ = refused
+                            .request
+                            .reply
+                            .send(Err(Refusal::from(&status).into()));
                     }
                 }
                 Failure::NotDone | Failure::Unknown | Failure::Failed => {
@@ -184,8 +199,13 @@ pub(crate) async fn serve(core: Arc<Core>, mut incoming: mpsc::UnboundedReceiver
     }
 }
 
+fn timeout_error(endpoint: &Endpoint, last_response: Instant) -> String {
+    let (address, waited) = (&endpoint.address, last_response.elapsed());
+    format!("{address}: lease renewal timed out after {waited:.1?}")
+}
+
 enum StreamEnd {
-    /// The stream was silent for the attempt timeout, or until a hedge succeeded.
+    /// The stream was silent until its timeout, or until a hedge succeeded.
     TimedOut(Option<Box<Winner>>),
     Failed(Status),
 }
@@ -233,7 +253,7 @@ fn settle(pending: &mut VecDeque<Pending>, response: &pb::LeaseKeepAliveResponse
 /// Resending them instead could starve them on a slow cluster, where the next hedge may win again.
 fn adopt(core: &Core, pending: &mut VecDeque<Pending>, winner: Winner) {
     core.endpoints
-        .fail_over_to(&winner.endpoint, winner.connection);
+        .fail_over_to(&winner.endpoint, &core.lane, winner.connection);
     for renewal in std::mem::take(pending) {
         if renewal.request.id == winner.response.id && renewal.requested <= winner.sent {
             reply(renewal.request, winner.sent, &winner.response);

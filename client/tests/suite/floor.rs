@@ -101,7 +101,7 @@ async fn a_rate_limited_or_denied_check_is_not_taken_for_etcd() {
     let calls = Arc::new(AtomicUsize::new(0));
     let refuse = tower::service_fn(move |_: http::Request<Body>| {
         let status = match calls.fetch_add(1, SeqCst) {
-            0 => Status::resource_exhausted("baton: rate limit exceeded"),
+            0 => Status::resource_exhausted("etcdserver: too many requests"),
             _ => Status::permission_denied("denied"),
         };
         ready(Ok::<_, Infallible>(status.into_http::<Body>()))

@@ -28,6 +28,7 @@ on_both!(
     a_hedged_renewal_does_not_wait_for_hung_handshakes,
     a_hedge_that_hangs_leaves_the_stream_in_place,
     the_response_to_a_hedge_completes_the_renewal,
+    a_hedged_renewal_accepts_a_response_after_the_attempt_timeout,
 );
 
 async fn five_hundred_leases_are_renewed_on_one_stream(program: Program) {
@@ -195,4 +196,12 @@ async fn the_response_to_a_hedge_completes_the_renewal(program: Program) {
         _ => Action::Delay(Duration::from_secs(3600)),
     });
     renew_hedged(&client_without_timeouts(proxy.address()), id).await;
+}
+
+async fn a_hedged_renewal_accepts_a_response_after_the_attempt_timeout(program: Program) {
+    let (cluster, direct) = single(&program).await;
+    let id = grant(&direct).await;
+    let proxy = Proxy::start(&cluster.urls()[0]).await;
+    proxy.rule(|_, _| Action::Delay(SHORT_ATTEMPT * 2));
+    renew_hedged(&short_attempt_client(proxy.address()), id).await;
 }

@@ -8,6 +8,7 @@ mod locks;
 mod members;
 mod requests;
 mod retry;
+mod runtime;
 mod security;
 mod watches;
 

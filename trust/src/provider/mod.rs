@@ -1,15 +1,21 @@
 //! A rustls crypto provider with the key types and signature algorithms of Go.
 //!
-//! ring does everything that it can. RustCrypto adds P-521, ECDSA with SHA-512, and the RSA key sizes and private key encodings
-//! that ring rejects. aws-lc-rs is not an option for a library: once a dependency enables a second provider feature of rustls,
-//! `ClientConfig::builder()` panics in every program that has not installed a default provider.
+//! The backend, ring or aws-lc-rs, does everything that ring can. RustCrypto adds P-521, ECDSA with
+//! SHA-512, and the RSA key sizes and private key encodings that ring rejects.
+//!
+//! The application chooses the backend with a feature: once its dependencies enable both providers of
+//! rustls, `ClientConfig::builder()` panics unless a default provider is installed.
 
 mod sign;
 mod verify;
 
 use std::ops::RangeInclusive;
 
-use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
+use tokio_rustls::rustls::crypto::CryptoProvider;
+#[cfg(not(feature = "ring"))]
+use {tokio_rustls::rustls::crypto::aws_lc_rs as backend, webpki::aws_lc_rs as algorithms};
+#[cfg(feature = "ring")]
+use {tokio_rustls::rustls::crypto::ring as backend, webpki::ring as algorithms};
 
 /// The RSA key sizes that Go accepts.
 pub(crate) const RSA_BITS: RangeInclusive<usize> = 1024..=8192;
@@ -17,7 +23,8 @@ pub(crate) const RSA_BITS: RangeInclusive<usize> = 1024..=8192;
 pub(crate) const KEY_TYPES: &str =
     "ECDSA with P-256, P-384 or P-521, Ed25519, or RSA with 1024 to 8192 bits";
 
-/// Returns rustls's ring provider, extended by the key types and signature algorithms that Go has and ring lacks.
+/// Returns rustls's provider for the enabled feature, extended by the key types and signature
+/// algorithms of Go. If both features are enabled, it uses ring.
 #[allow(
     deprecated,
     reason = "ring has no post-quantum key exchange, but needs no other build tools"
@@ -26,6 +33,6 @@ pub fn provider() -> CryptoProvider {
     CryptoProvider {
         signature_verification_algorithms: verify::ALGORITHMS,
         key_provider: &sign::Keys,
-        ..ring::default_provider()
+        ..backend::default_provider()
     }
 }

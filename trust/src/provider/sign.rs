@@ -10,20 +10,20 @@ use rsa::pkcs8::der::asn1::{AnyRef, ObjectIdentifier};
 use rsa::pkcs8::{AssociatedOid, DecodePrivateKey, PrivateKeyInfoRef};
 use rsa::traits::PublicKeyParts;
 use sha2::{Sha256, Sha384, Sha512};
-use tokio_rustls::rustls::crypto::{KeyProvider, ring};
+use tokio_rustls::rustls::crypto::KeyProvider;
 use tokio_rustls::rustls::pki_types::{PrivateKeyDer, SubjectPublicKeyInfoDer, alg_id};
 use tokio_rustls::rustls::sign::{Signer, SigningKey, public_key_to_spki};
 use tokio_rustls::rustls::{Error, SignatureAlgorithm, SignatureScheme};
 
-use super::KEY_TYPES;
+use super::{KEY_TYPES, backend};
 
-/// Loads a private key with ring if possible, and with RustCrypto otherwise.
+/// Loads a private key with the backend if possible, and with RustCrypto otherwise.
 #[derive(Debug)]
 pub(super) struct Keys;
 
 impl KeyProvider for Keys {
     fn load_private_key(&self, der: PrivateKeyDer<'static>) -> Result<Arc<dyn SigningKey>, Error> {
-        if let Ok(key) = ring::sign::any_supported_type(&der) {
+        if let Ok(key) = backend::sign::any_supported_type(&der) {
             return Ok(key);
         }
         match ecdsa_key(&der).or_else(|| rsa_key(&der)) {

@@ -10,25 +10,24 @@ use tokio_rustls::rustls::crypto::WebPkiSupportedAlgorithms;
 use tokio_rustls::rustls::pki_types::{
     AlgorithmIdentifier, InvalidSignature, SignatureVerificationAlgorithm, alg_id,
 };
-use webpki::ring;
 
-use super::RSA_BITS;
+use super::{RSA_BITS, algorithms};
 
 type Algorithm = &'static dyn SignatureVerificationAlgorithm;
 
 /// In `mapping`, TLS 1.3 uses only the first algorithm of a scheme. TLS 1.2 combines the scheme's hash with any curve.
 pub(super) static ALGORITHMS: WebPkiSupportedAlgorithms = WebPkiSupportedAlgorithms {
     all: &[
-        ring::ECDSA_P256_SHA256,
-        ring::ECDSA_P256_SHA384,
+        algorithms::ECDSA_P256_SHA256,
+        algorithms::ECDSA_P256_SHA384,
         P256_SHA512,
-        ring::ECDSA_P384_SHA256,
-        ring::ECDSA_P384_SHA384,
+        algorithms::ECDSA_P384_SHA256,
+        algorithms::ECDSA_P384_SHA384,
         P384_SHA512,
         P521_SHA256,
         P521_SHA384,
         P521_SHA512,
-        ring::ED25519,
+        algorithms::ED25519,
         PSS_SHA256,
         PSS_SHA384,
         PSS_SHA512,
@@ -40,16 +39,16 @@ pub(super) static ALGORITHMS: WebPkiSupportedAlgorithms = WebPkiSupportedAlgorit
         (
             SignatureScheme::ECDSA_NISTP384_SHA384,
             &[
-                ring::ECDSA_P384_SHA384,
-                ring::ECDSA_P256_SHA384,
+                algorithms::ECDSA_P384_SHA384,
+                algorithms::ECDSA_P256_SHA384,
                 P521_SHA384,
             ],
         ),
         (
             SignatureScheme::ECDSA_NISTP256_SHA256,
             &[
-                ring::ECDSA_P256_SHA256,
-                ring::ECDSA_P384_SHA256,
+                algorithms::ECDSA_P256_SHA256,
+                algorithms::ECDSA_P384_SHA256,
                 P521_SHA256,
             ],
         ),
@@ -57,7 +56,7 @@ pub(super) static ALGORITHMS: WebPkiSupportedAlgorithms = WebPkiSupportedAlgorit
             SignatureScheme::ECDSA_NISTP521_SHA512,
             &[P521_SHA512, P256_SHA512, P384_SHA512],
         ),
-        (SignatureScheme::ED25519, &[ring::ED25519]),
+        (SignatureScheme::ED25519, &[algorithms::ED25519]),
         (SignatureScheme::RSA_PSS_SHA512, &[PSS_SHA512]),
         (SignatureScheme::RSA_PSS_SHA384, &[PSS_SHA384]),
         (SignatureScheme::RSA_PSS_SHA256, &[PSS_SHA256]),
@@ -120,36 +119,36 @@ impl SignatureVerificationAlgorithm for Ecdsa {
 /// The smallest RSA key that ring accepts.
 const RING_BITS_MIN: usize = 2048;
 
-/// An RSA algorithm of ring, extended to smaller keys.
+/// An RSA algorithm of the backend, extended to smaller keys.
 #[derive(Debug)]
 struct Rsa {
-    ring: Algorithm,
+    backend: Algorithm,
     /// Takes the public key, the message and the signature.
     verify_small: fn(&PublicKey, &[u8], &[u8]) -> rsa::Result<()>,
 }
 
 static PSS_SHA256: Algorithm = &Rsa {
-    ring: ring::RSA_PSS_2048_8192_SHA256_LEGACY_KEY,
+    backend: algorithms::RSA_PSS_2048_8192_SHA256_LEGACY_KEY,
     verify_small: PublicKey::pss_verify::<Sha256>,
 };
 static PSS_SHA384: Algorithm = &Rsa {
-    ring: ring::RSA_PSS_2048_8192_SHA384_LEGACY_KEY,
+    backend: algorithms::RSA_PSS_2048_8192_SHA384_LEGACY_KEY,
     verify_small: PublicKey::pss_verify::<Sha384>,
 };
 static PSS_SHA512: Algorithm = &Rsa {
-    ring: ring::RSA_PSS_2048_8192_SHA512_LEGACY_KEY,
+    backend: algorithms::RSA_PSS_2048_8192_SHA512_LEGACY_KEY,
     verify_small: PublicKey::pss_verify::<Sha512>,
 };
 static PKCS1_SHA256: Algorithm = &Rsa {
-    ring: ring::RSA_PKCS1_2048_8192_SHA256,
+    backend: algorithms::RSA_PKCS1_2048_8192_SHA256,
     verify_small: PublicKey::pkcs1v15_verify::<Sha256>,
 };
 static PKCS1_SHA384: Algorithm = &Rsa {
-    ring: ring::RSA_PKCS1_2048_8192_SHA384,
+    backend: algorithms::RSA_PKCS1_2048_8192_SHA384,
     verify_small: PublicKey::pkcs1v15_verify::<Sha384>,
 };
 static PKCS1_SHA512: Algorithm = &Rsa {
-    ring: ring::RSA_PKCS1_2048_8192_SHA512,
+    backend: algorithms::RSA_PKCS1_2048_8192_SHA512,
     verify_small: PublicKey::pkcs1v15_verify::<Sha512>,
 };
 
@@ -162,7 +161,7 @@ impl SignatureVerificationAlgorithm for Rsa {
     ) -> Result<(), InvalidSignature> {
         // A signature is as long as the modulus.
         if signature.len() * 8 >= RING_BITS_MIN {
-            return self.ring.verify_signature(key, message, signature);
+            return self.backend.verify_signature(key, message, signature);
         }
         let key = PublicKey::from_pkcs1_der(key).map_err(|_| InvalidSignature)?;
         let bits = key.n().bit_width_vartime() as usize;
@@ -173,10 +172,10 @@ impl SignatureVerificationAlgorithm for Rsa {
     }
 
     fn public_key_alg_id(&self) -> AlgorithmIdentifier {
-        self.ring.public_key_alg_id()
+        self.backend.public_key_alg_id()
     }
 
     fn signature_alg_id(&self) -> AlgorithmIdentifier {
-        self.ring.signature_alg_id()
+        self.backend.signature_alg_id()
     }
 }

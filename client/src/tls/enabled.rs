@@ -1,66 +1,19 @@
-//! TLS configuration: trusted CAs and the client certificate.
+//! TLS connections with rustls.
 
 use std::io;
 use std::sync::Arc;
 
 use baton_trust::{Anyone, Authorities, Trusted, describe, pem};
 use parking_lot::Mutex;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::client::danger::ServerCertVerifier;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls::{self, AlertDescription, CertificateError, ClientConfig};
 
+use super::{Source, Tls};
 use crate::Error;
-
-/// A client certificate and its private key, both PEM-encoded.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Identity {
-    /// The certificate chain: the client's certificate, followed by any intermediates.
-    pub certificates: Vec<u8>,
-    /// The certificate's private key.
-    pub key: Vec<u8>,
-}
-
-impl std::fmt::Debug for Identity {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Identity").finish_non_exhaustive()
-    }
-}
-
-/// TLS configuration for `https://` and `unixs:` endpoints. Connections to other endpoints are never encrypted.
-///
-/// ```no_run
-/// # fn example() -> Result<(), Box<dyn std::error::Error>> {
-/// use baton_client::{Client, Identity, Options, Tls};
-///
-/// let tls = Tls {
-///     ca: std::fs::read("ca.pem")?,
-///     identity: Some(Identity {
-///         certificates: std::fs::read("client.pem")?,
-///         key: std::fs::read("client-key.pem")?,
-///     }),
-///     ..Tls::default()
-/// };
-/// let options = Options { tls, ..Options::default() };
-/// let client = Client::with_options(["https://10.0.0.1:2379"], options)?;
-/// # Ok(())
-/// # }
-/// ```
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Tls {
-    /// PEM-encoded certificates of the trusted CAs. If empty, the operating system's trust store is used.
-    pub ca: Vec<u8>,
-    /// The client certificate, for servers that require mutual TLS.
-    pub identity: Option<Identity>,
-    /// The name to verify the server's certificate against. Defaults to the endpoint's host.
-    pub server_name: Option<String>,
-    /// Skips verification of the server's certificate. The connection is encrypted but open to man-in-the-middle attacks, so
-    /// use this only for testing.
-    pub insecure_skip_verify: bool,
-}
-
-/// Callback that supplies the [`Tls`] configuration for each new connection.
-pub(crate) type Source = Box<dyn Fn() -> io::Result<Tls> + Send + Sync>;
 
 /// Builds and caches the rustls connector for a [`Tls`] configuration.
 pub(crate) struct Ready {
@@ -99,9 +52,20 @@ impl Ready {
         Ok(ready)
     }
 
+    /// Performs the handshake with `host` over `stream`.
+    pub(crate) async fn connect<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        stream: S,
+        host: &str,
+    ) -> Result<TlsStream<S>, String> {
+        let (connector, name) = self.connector()?;
+        let connected = connector.connect(server_name(name, host)?, stream).await;
+        connected.map_err(|error| explain(&error))
+    }
+
     /// Returns the connector and server name for a new connection. Falls back to the previous configuration if the current one
     /// cannot be loaded.
-    pub(crate) fn connector(&self) -> Result<(TlsConnector, Option<String>), String> {
+    fn connector(&self) -> Result<(TlsConnector, Option<String>), String> {
         let tls = match &self.source {
             Some(source) => source().map_err(|error| error.to_string()),
             None => Ok(self.first.clone()),
@@ -130,10 +94,7 @@ impl Ready {
 }
 
 /// Returns the name to verify the server's certificate against.
-pub(crate) fn server_name(
-    given: Option<String>,
-    host: &str,
-) -> Result<ServerName<'static>, String> {
+fn server_name(given: Option<String>, host: &str) -> Result<ServerName<'static>, String> {
     let name = given.as_deref().unwrap_or(host);
     ServerName::try_from(name.to_owned()).map_err(|_| format!("invalid TLS server name {name:?}"))
 }
