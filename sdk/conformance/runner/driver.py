@@ -169,6 +169,8 @@ class Work:
         self.started = started.received
         self.payload: str | None = started.fields.get("payload")
         self.attempt: int | None = started.fields.get("attempt")
+        self.max_attempts: int | None = started.fields.get("max_attempts")
+        self.batch: dict[str, int] | None = started.fields.get("batch")
         self.job: str = started.fields.get("job", "")
         self.last_error: str = started.fields.get("last_error", "")
         self.shard: str = started.fields.get("shard", "")

@@ -188,6 +188,9 @@ class Driver:
         pushed = await self.client.queue(command["queue"]).push(**protocol.push_arguments(command))
         return protocol.describe_push(pushed)
 
+    async def op_wait(self, command: Command) -> None:
+        await self.client.queue(command["queue"]).wait(command["job"])
+
     async def op_work(self, command: Command) -> None:
         with graceful_stop(command):
             await self.client.work_queues(

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import dataclasses
 import itertools
 import json
 import logging
@@ -66,6 +67,9 @@ def started(command: Command, number: int, held: Any) -> None:
     if isinstance(held, (baton.Job, baton.aio.Job)):
         payload = held.data.decode("latin-1")
         fields = {"job": held.id, "payload": payload, "attempt": held.attempt, "last_error": held.last_error}
+        fields["max_attempts"] = held.max_attempts or 0
+        if held.batch:
+            fields["batch"] = dataclasses.asdict(held.batch)
     elif isinstance(held, (baton.Shard, baton.aio.Shard)):
         fields = {"shard": held.id}
     emit(command, "started", work=number, token=str(held.token), **fields)
@@ -90,7 +94,7 @@ def emit_change(command: Command, event: baton.KeyEvent) -> None:
 
 
 def push_arguments(command: Command) -> dict[str, Any]:
-    names = ("group", "key", "attempts", "tenant", "part_of", "after")
+    names = ("group", "key", "attempts", "tenant", "part_of", "after", "allow_dead_parts")
     options = {name: command[name] for name in names if name in command}
     mode = "REPLACE" if command.get("replace") else "SKIP"
     return {"payload": command["payload"].encode("latin-1"), "on_duplicate": mode, **options}

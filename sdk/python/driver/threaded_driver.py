@@ -186,6 +186,9 @@ class Driver:
     def op_push(self, command: Command) -> dict[str, object]:
         return protocol.describe_push(self.client.queue(command["queue"]).push(**protocol.push_arguments(command)))
 
+    def op_wait(self, command: Command) -> None:
+        self.client.queue(command["queue"]).wait(command["job"])
+
     def op_work(self, command: Command) -> None:
         with self.client.worker(
             dict.fromkeys(command["queue"].split(","), lambda job: self.work(command, job)),

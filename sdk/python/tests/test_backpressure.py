@@ -33,6 +33,7 @@ def test_follow_up_exceeds_the_capacity(source, full, processes):
 
 
 def test_info_names_the_overfilled_queue_until_it_has_room(name, source, full):
+    source.push(f"{name}-full")
     with source.worker(handlers.continue_in):
         assert eventually(lambda: source.info().held_back_by) == f"{name}-full"
         full.purge()

@@ -42,7 +42,7 @@ def test_batch_without_parts_runs_its_waiting_jobs(jobs):
 def test_batch_above_the_request_limit_sends_its_waiting_job_last(proxy, name):
     with baton.Client(proxy.endpoint) as client:
         batch = client.queue(name).push_batch([bytes(100_000)] * 30, ["x"])
-        assert client.queue(name).info().sets == (baton.JobSetInfo(batch.set, 30, 0, batch.then[0].id),)
+        assert client.queue(name).info().sets == (baton.JobSetInfo(batch.set, 30, 0, batch.then[0].id, total=30),)
     *earlier, last = (request.body["jobs"] for request in proxy.seen("/v1/queue/push-all"))
     assert (bool(earlier), last[-1]["after"]) == (True, batch.set)
 
@@ -51,6 +51,33 @@ def test_repeated_batch_with_keys_adds_nothing(jobs):
     parts, then = [baton.NewJob("a", key="files/a")], [baton.NewJob("x", key="imports/7")]
     first, again = jobs.push_batch(parts, then), jobs.push_batch(parts, then)
     assert (again.set, again.parts[0].existed, again.then[0].existed) == (first.set, True, True)
+
+
+def test_repeated_batch_reruns_nothing_within_unique_for(jobs):
+    assert jobs.set_policy(baton.QueuePolicy(unique_for=3600)).unique_for == 3600
+    parts, then = [baton.NewJob("a", key="a")], [baton.NewJob("x", key="x")]
+    jobs.push_batch(parts, then)
+    assert run_all(jobs) == ["a", "x"]
+    jobs.push_batch(parts, then)
+    assert run_all(jobs) == []
+
+
+def test_waiting_job_that_allows_dead_parts_gets_the_outcome(jobs):
+    seen = Inbox()
+
+    def handler(job):
+        seen.put(job.batch)
+        assert job.text != "bad"
+
+    jobs.push_batch(["good", baton.NewJob("bad", attempts=1)], [baton.NewJob("x", allow_dead_parts=True)])
+    with jobs.worker(handler):
+        assert [seen.next() for _ in range(3)] == [None, None, baton.BatchOutcome(total=2, finished=1, dead=1)]
+
+
+def test_status_of_a_waiting_job_has_the_progress_of_its_parts(jobs):
+    batch = jobs.push_batch(["a", "b"], ["x"])
+    jobs.cancel(batch.parts[0].id)
+    assert jobs.job(batch.then[0].id).batch == baton.BatchOutcome(total=2, finished=1, dead=0)
 
 
 def test_set_is_named_after_the_first_key_of_the_waiting_jobs(jobs):

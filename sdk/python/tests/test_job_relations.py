@@ -17,7 +17,7 @@ def test_info_shows_tenants_and_sets(client, name):
     waiting = jobs.push("whole", after="s")
     info = jobs.info()
     assert (info.policy.tenant_concurrency, info.tenants) == (2, (baton.TenantInfo("t", 1, 0),))
-    assert info.sets == (baton.JobSetInfo("s", 1, 0, waiting.id),)
+    assert info.sets == (baton.JobSetInfo("s", 1, 0, waiting.id, total=1),)
 
 
 def test_listed_and_claimed_jobs_have_their_relations(client, name):

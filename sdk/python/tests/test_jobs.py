@@ -1,9 +1,10 @@
+import codecs
 import queue
 import sys
 import threading
 
 import pytest
-from support import PATIENCE, background, call, eventually, line, refusal, reply
+from support import PATIENCE, Mock, background, call, eventually, line, refusal, reply
 
 import baton
 
@@ -37,6 +38,24 @@ def test_jobs_arrive_by_priority_with_their_payloads(client, name):
     assert drained(jobs)
 
 
+def test_decoding_drops_a_byte_order_mark_and_refuses_invalid_utf8(client, name):
+    jobs, seen = client.queue(name), Inbox()
+    jobs.push_many([codecs.BOM_UTF8 + b"[1]", b'"Zo\xeb"', b'"\xed\xa0\x80"', "[1]".encode("utf-16")])
+    with jobs.worker(seen.put):
+        marked, *invalid = (seen.next() for _ in range(4))
+    for each in (marked, baton.JobOutput(marked.data)):
+        assert (each.text, each.json(), each.data[:3]) == ("[1]", [1], codecs.BOM_UTF8)
+    for each in (*invalid, *(baton.JobOutput(job.data) for job in invalid)):
+        with pytest.raises(UnicodeDecodeError):
+            each.json()
+
+
+def test_run_now_ends_the_delay_of_only_the_given_jobs(client, name):
+    jobs = client.queue(name)
+    first, _ = jobs.push_many([baton.NewJob("x", delay=3600)] * 2)
+    assert (jobs.run_now([first.id]), jobs.job(first.id).state, jobs.stats().delayed) == (1, "AVAILABLE", 1)
+
+
 def test_push_options(client, name):
     jobs = client.queue(name)
     first = jobs.push("a", key="k")
@@ -46,13 +65,25 @@ def test_push_options(client, name):
     assert jobs.stats() == baton.QueueStats(available=2, claimed=0, delayed=1, blocked=1, dead=0, idle_workers=0)
 
 
-def test_bulk_push_above_the_request_limit_reports_the_parts_before_a_failure(client, name):
+def test_bulk_push_above_the_request_limit_is_refused_as_a_whole(client, name):
     jobs = client.queue(name)
     jobs.set_policy(baton.QueuePolicy(capacity=25))
-    with pytest.raises(baton.QueueFull, match="pushed the first 24 of 30 jobs") as raised:
+    with pytest.raises(baton.QueueFull) as raised:
         jobs.push_many([bytes(100_000)] * 30)
-    ids = [job.id for job in raised.value.pushed]
-    assert (len(ids), jobs.stats().available, sorted(set(ids))) == (24, 24, ids)
+    assert (list(raised.value.pushed), jobs.stats()) == ([], EMPTY)
+
+
+def test_bulk_push_announces_its_later_jobs_and_reports_the_parts_before_a_failure():
+    def serve(request):
+        if "remaining" not in request.body:
+            return refusal("PERMISSION_DENIED")
+        return reply({"jobs": [{"id": "1"}] * len(request.body["jobs"])})
+
+    with Mock(serve) as mock, baton.Client(mock.endpoint) as client:
+        with pytest.raises(baton.Denied, match="pushed the first 2 of 3 jobs") as raised:
+            client.queue("q").push_many([bytes(600_000)] * 3)
+    sent = [(request.body.get("remaining"), request.body.get("admitted")) for request in mock.requests]
+    assert (sent, len(raised.value.pushed)) == ([(2, None), (1, True), (None, True)], 2)
 
 
 def test_bulk_push_that_a_proxy_refuses_for_its_size_is_split(proxy, other, name):
@@ -114,6 +145,18 @@ def test_attempts_default_to_the_policy_or_25(client, name, policy, attempts):
         assert eventually(jobs.dead)[0].attempts == attempts
 
 
+@pytest.mark.parametrize(
+    ("policy", "worker", "own", "limit"),
+    [(None, None, None, 25), (0, None, None, None), (2, None, None, 2), (2, 3, None, 3), (2, 3, 4, 4)],
+)
+def test_job_has_the_limit_on_attempts_that_applies(client, name, policy, worker, own, limit):
+    jobs, seen = client.queue(name), Inbox()
+    jobs.set_policy(baton.QueuePolicy(attempts=policy))
+    jobs.push("x", attempts=own)
+    with jobs.worker(seen.put, attempts=worker):
+        assert seen.next().max_attempts == limit
+
+
 def test_system_exit_in_a_handler_fails_only_the_job(client, name):
     jobs = client.queue(name)
     jobs.push_many(["a", "b"])
@@ -153,6 +196,16 @@ def test_refused_results_fail_the_job(baton_server, client, name):
     jobs.push("x")
     with jobs.worker(lambda job: job.set_result(f"data-{name}/a", "1"), attempts=1):
         eventually(jobs.dead)
+
+
+def test_acknowledgement_without_room_costs_no_attempt(proxy, name):
+    proxy.rules["/v1/queue/acknowledge"] = lambda request: refusal("QUOTA_EXCEEDED")
+    with baton.Client(proxy.endpoint) as client:
+        jobs = client.queue(name)
+        pushed = jobs.push("x", attempts=1)
+        with jobs.worker(lambda job: job.set_output("y")):
+            eventually(lambda: proxy.seen("/v1/queue/return"))
+        assert (jobs.job(pushed.id).attempt, jobs.dead()) == (0, [])
 
 
 def test_result_that_is_too_large_for_a_proxy_fails_the_job(proxy, name):
@@ -290,6 +343,15 @@ def test_a_schedule_can_be_set_paused_resumed_and_deleted(client, name):
     assert jobs.resume_schedule("s") == stored
     assert jobs.delete_schedule("s")
     assert jobs.schedules() == []
+
+
+def test_schedule_runs_its_last_missed_tick_by_default(client, name):
+    assert client.queue(name).set_schedule("s", "@yearly").missed == "LAST"
+
+
+def test_schedule_keeps_the_options_of_its_jobs(client, name):
+    stored = client.queue(name).set_schedule("s", "@yearly", missed="SKIP", tenant="t", key="k", attempts=3)
+    assert (stored.missed, stored.tenant, stored.key, stored.attempts) == ("SKIP", "t", "k", 3)
 
 
 def test_schedules_reads_all_pages(proxy, name):

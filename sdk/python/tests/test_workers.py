@@ -1,4 +1,4 @@
-"""Workers with hung handlers, crashes, outages, signals and child processes."""
+"""Workers with time limits, crashes, outages, signals and child processes."""
 
 import asyncio
 import os
@@ -26,17 +26,6 @@ def abandon(server, name, count=1):
     claim = {"queue": name, "session": session, "client_renews": True, "most": count, "wait_ms": 20_000}
     assert len(call(server, "/v1/queue/next", **claim)["jobs"]) == count
     call(server, "/v1/session/close", session=session)
-
-
-def test_hung_handler_fails_at_its_limit_and_keeps_its_slot(client, name):
-    jobs, resume = client.queue(name), threading.Event()
-    jobs.push_many(["hung", "next"])
-    with jobs.worker(lambda job: resume.wait(PATIENCE), time_limit=0.3, attempts=1):
-        [dead] = eventually(jobs.dead)
-        assert ("time limit" in dead.last_error, jobs.stats().available) == (True, 1)
-        resume.set()
-        eventually(lambda: drained(jobs))
-    assert jobs.dead() == [dead]
 
 
 def test_stop_gives_up_on_a_handler_that_is_past_its_limit(client, name):

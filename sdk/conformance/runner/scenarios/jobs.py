@@ -6,12 +6,12 @@ import signal
 from ..case import case
 from ..driver import Command, Driver, Work
 from ..trial import Trial
-from ..waiting import expect, until
+from ..waiting import expect
 from .loss import VIGIL
 
 GRACE = 3
-#: Seconds after which a handler that must stop counts as hung.
-HUNG_AFTER = 2
+#: The number of hung handlers that a small worker tolerates.
+HUNG_MAX = 32
 
 
 def _worker(driver: Driver, queue: str, concurrency: int = 1) -> Command:
@@ -29,31 +29,34 @@ async def _delivery(worker: Command, count: int, payload: str, attempt: int) -> 
 
 @case(20, quick=True, seconds=10)
 async def hung_worker(t: Trial) -> None:
-    """A client is unhealthy while all slots of a worker have handlers that ignore their time limit or cancellation."""
+    """A handler that ignores its time limit or cancellation frees its slot, and too many of them end the worker."""
     if t.language.grpc:
-        t.notes.append("the library has no health check, and drops a handler that does not stop")
+        t.notes.append("the library drops a handler that does not stop")
         return
-    queue = t.name("queue")
     driver = await t.driver(ttl=t.ttl)
-    worker = _worker(driver, queue, concurrency=2)
+    overdue = {"text": "overdue", "time_limit_ms": 500, "attempts": 1}
 
-    async def is_hung() -> bool:
-        return "hung" in (await driver.send("health").done()).message
+    async def free_slots() -> None:
+        queue = t.name("queue")
+        worker = _worker(driver, queue, concurrency=2)
+        await t.api.call("/v1/queue/push", {"queue": queue, **overdue})
+        await _delivery(worker, 1, "overdue", 1)
+        await driver.push(queue, "cancelled")
+        cancelled = await _delivery(worker, 2, "cancelled", 1)
+        await t.api.call("/v1/queue/cancel", {"queue": queue, "ids": [cancelled.job]})
+        for count in (3, 4):
+            await driver.push(queue, "healthy")
+            await _delivery(worker, count, "healthy", 1)
 
-    async def is_healthy() -> bool:
-        return not (await driver.send("health").done()).error
+    async def exceed_bound() -> None:
+        queue = t.name("flooded")
+        await t.api.call("/v1/queue/push-all", {"queue": queue, "jobs": [overdue] * (HUNG_MAX + 1)})
+        worker = _worker(driver, queue, concurrency=HUNG_MAX)
+        await worker.ends_with("Busy")
+        message = (await worker.done()).message
+        expect("hung" in message, f"the worker's error does not name the cause: {message}")
 
-    await t.api.call("/v1/queue/push", {"queue": queue, "text": "overdue", "time_limit_ms": 500, "attempts": 1})
-    overdue = await _delivery(worker, 1, "overdue", 1)
-    await driver.push(queue, "cancelled")
-    cancelled = await _delivery(worker, 2, "cancelled", 1)
-    await overdue.signalled()
-    await asyncio.sleep(HUNG_AFTER + 1)
-    expect(not await is_hung(), "the worker counts as hung while one of its handlers is healthy")
-    await t.api.call("/v1/queue/cancel", {"queue": queue, "ids": [cancelled.job]})
-    await until("the health check to report the hung worker", is_hung)
-    overdue.finish("stop")
-    await until("the client to be healthy again", is_healthy)
+    await asyncio.gather(free_slots(), exceed_bound())
 
 
 @case(21, quick=True, seconds=20)

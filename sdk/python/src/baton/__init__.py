@@ -50,6 +50,7 @@ from .errors import (
 )
 from .hooks import Hook, Operation, Outcome
 from .records import (
+    BatchOutcome,
     Blocker,
     Capabilities,
     Content,
@@ -86,6 +87,7 @@ from .sharding import ShardFailure, ShardGroupInfo, ShardOwner, ShardOwners, Sha
 
 __all__ = [
     "Barrier",
+    "BatchOutcome",
     "BatonError",
     "Blocker",
     "Busy",

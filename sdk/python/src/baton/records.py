@@ -123,11 +123,12 @@ class NewJob:
     tenant: str = ""
     part_of: str = ""
     after: str = ""
+    allow_dead_parts: bool = False
 
 
 @dataclass(frozen=True)
 class Pushed:
-    """The result of a push. `existed` means that a job with the same key was already queued."""
+    """The result of a push. `existed` means that a job with the same key was already there: see `unique_for`."""
 
     id: str
     existed: bool
@@ -141,6 +142,15 @@ class PushedBatch:
     """Name of the batch's set, for `Queue.jobs` and `Queue.purge`."""
     parts: list[Pushed]
     then: list[Pushed]
+
+
+@dataclass(frozen=True)
+class BatchOutcome:
+    """The parts of the set that a job waits for. The counts are final once the job is released."""
+
+    total: int
+    finished: int
+    dead: int
 
 
 @dataclass(frozen=True)
@@ -179,12 +189,12 @@ class JobOutput:
 
     @property
     def text(self) -> str:
-        """The output, decoded as UTF-8."""
-        return self.data.decode()
+        """The output, decoded like `Job.text`."""
+        return self.data.decode("utf-8-sig")
 
     def json(self) -> Any:
         """Parses the output as JSON."""
-        return json.loads(self.data)
+        return json.loads(self.text)
 
 
 @dataclass(frozen=True)
@@ -231,6 +241,8 @@ class JobInfo:
     after: str = ""
     superseded: bool = False
     """Whether the job is dead, and a newer job with its key has been pushed. See `Queue.revive`."""
+    batch: BatchOutcome | None = None
+    """Only for a job that waits or has waited for a set."""
 
 
 @dataclass(frozen=True)
@@ -251,6 +263,7 @@ class QueuePolicy:
     """Settings that are stored with a queue. `None` means that a setting is not specified."""
 
     attempts: int | None = None
+    """Attempts after which a job is dead-lettered. 0 means unlimited."""
     backoff: float | None = None
     backoff_max: float | None = None
     jitter_percent: int | None = None
@@ -265,6 +278,8 @@ class QueuePolicy:
     rate_period: float | None = None
     tenant_concurrency: int | None = None
     """Maximum number of one tenant's jobs that run at once. Jobs without a tenant have no limit."""
+    unique_for: float | None = None
+    """How long the key of an acknowledged job stays in use, so that a repeated push adds nothing."""
 
     # Not generated, because a duration may be passed as a timedelta but is always read in seconds.
     def __init__(
@@ -281,6 +296,7 @@ class QueuePolicy:
         rate_limit: int | None = None,
         rate_period: Duration | None = None,
         tenant_concurrency: int | None = None,
+        unique_for: Duration | None = None,
     ) -> None:
         arguments = dict(locals())
         for name in QueuePolicy.__annotations__:
@@ -305,6 +321,8 @@ class JobSetInfo:
     parts: int
     dead: int
     waiting_job: str
+    total: int = 0
+    finished: int = 0
 
 
 @dataclass(frozen=True)
@@ -320,7 +338,7 @@ class QueueInfo:
     sets: tuple[JobSetInfo, ...] = ()
     """Up to ten sets: first those with the most dead parts, then the largest."""
     held_back_by: str = ""
-    """A queue that this queue's follow-ups have overfilled. Claims resume when it has room."""
+    """A queue that this queue's follow-ups have overfilled. The tenants that feed it are slowed until it has room."""
 
 
 @dataclass(frozen=True)
@@ -387,6 +405,9 @@ class Schedule:
     problem: str
     skips: int = 0
     """Number of consecutive ticks that were skipped, up to the latest one."""
+    tenant: str = ""
+    key: str = ""
+    attempts: int | None = None
 
 
 @dataclass(frozen=True)

@@ -6,6 +6,7 @@ import contextvars
 import functools
 import inspect
 import math
+import sys
 from collections.abc import Callable, Sequence
 
 from .. import aio
@@ -15,6 +16,7 @@ from .._core.wire import Json
 from ..aio._job import BaseJob
 from ..aio._middleware import wrap
 from ..aio._outcome import reason
+from ..aio._unfinished import check_result
 from ..errors import Invalid, JobFailed
 from . import green
 from .runner import Runner, Signal, Threads
@@ -56,10 +58,7 @@ def compose(handler: Handler, middleware: Sequence[Middleware]) -> Handler:
 
 
 def _call_blocking(handler: Handler, job: Job) -> object:
-    if inspect.iscoroutine(result := handler(job)):
-        result.close()
-        raise Invalid("the handler returned a coroutine: use baton.aio")
-    return result
+    return check_result(handler(job))
 
 
 def call_handler(handler: Callable[[Job], object], job: Job) -> Exception | None:
@@ -79,7 +78,8 @@ class HandlerThreads(Threads):
     """Runs a handler for the jobs of one worker."""
 
     def __init__(self, run: Runner, engine: EngineRef, handler: Callable[[Job], object]) -> None:
-        super().__init__("baton-worker", 1)
+        # The worker bounds the threads: one for each slot, and one for each hung handler.
+        super().__init__("baton-worker", sys.maxsize)
         self._run = run
         self._engine = engine
         self._handler = handler
@@ -95,6 +95,7 @@ class HandlerThreads(Threads):
             nonlocal raised
             raised = context.run(call_handler, self._handler, job)
             loop.standby.jobs.discard(job)
+            self._idle.append(None)
             loop.post(ended._set)
 
         # Starting a thread takes the GIL several times, so a batch gets its threads before any handler competes for it.
@@ -109,6 +110,9 @@ class HandlerThreads(Threads):
                 await timing.wait_any(math.inf, ended, inner._abandoned)
         if ended.is_set() and raised is not None:
             raise raised
+
+    def _after_call(self) -> None:
+        """A thread reports itself idle before its slot is free, or the next job would start another thread."""
 
     def join(self) -> None:
         if not self._has_abandoned:

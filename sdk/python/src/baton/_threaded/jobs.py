@@ -56,7 +56,6 @@ class Worker(ProcessLocal):
         self._inner = aio.Worker(queue._engine, queue._name, (pool or threads).dispatch, options, pool, weights)
         if self._inner._stop_on_signals:
             self._inner._subscribe_to_signals(loop.post)
-        threads.limit = self._inner._concurrency
         self._inner._finished._subscribe(threads.shut_down)
         loop.pools.add(threads)
         try:
@@ -121,7 +120,8 @@ class Queue:
     def push_many(self, jobs: Iterable[NewJob | Content]) -> list[Pushed]:
         """Enqueues any number of jobs in order.
 
-        A large batch is committed in parts. If one fails, the error's `pushed` has the results of the earlier parts.
+        The queue's capacity admits or refuses the whole list. A large list takes several requests. If one fails, as in
+        an outage, the error's `pushed` has the results of the earlier ones.
         """
         # Generators and middleware are application code, so they must not run on the thread that renews the session.
         listed = wire.many("jobs", jobs)
@@ -131,9 +131,9 @@ class Queue:
     def push_batch(self, parts: Iterable[NewJob | Content], then: Iterable[NewJob | Content]) -> PushedBatch:
         """Enqueues `parts`, and the jobs in `then`, which start once no part is unfinished.
 
-        There may be no parts. A dead part blocks the waiting jobs until it is revived or deleted.
-        A large batch takes several requests, as in `push_many`, and the waiting jobs go last. Give
-        the jobs keys to make the call safe to repeat: unfinished jobs are then not added twice.
+        There may be no parts. A dead part blocks a waiting job that lacks `allow_dead_parts`, until it is revived or
+        deleted by ID. The batch is admitted as in `push_many`, and the waiting jobs go last. Give the jobs keys to make
+        the call safe to repeat: it then adds no job that is unfinished, or within the policy's `unique_for`.
         """
         batch = Batch(parts, then)
         return batch.result(self.push_many(batch))
@@ -207,6 +207,11 @@ class Queue:
         listed = None if ids is None else wire.many("ids", ids)
         return self._run(lambda: self._inner.revive(listed, force=force))
 
+    def run_now(self, ids: Iterable[str]) -> int:
+        """Ends the delay or retry backoff of the given jobs. Returns how many became available."""
+        listed = wire.many("ids", ids)
+        return self._run(lambda: self._inner.run_now(listed))
+
     def cancel(self, job_id: str) -> bool:
         """Deletes a job in any state and returns whether it existed. A running handler is signalled."""
         return self._run(lambda: self._inner.cancel(job_id))
@@ -219,16 +224,29 @@ class Queue:
         *,
         time_zone: str = "",
         priority: int | None = None,
-        missed: Missed = "SKIP",
+        missed: Missed | None = None,
         overlap: Overlap = "ALLOW",
+        tenant: str = "",
+        key: str = "",
+        attempts: int | None = None,
     ) -> Schedule:
         """Creates or replaces a schedule, which pushes a job at each tick. A paused schedule stays paused.
 
         `cron` may start with a field for the seconds. `time_zone` is an IANA name, and defaults to UTC.
+        By default, the last missed tick runs. `tenant`, `key` and `attempts` apply to each job, as in `push`.
         """
         return self._run(
             lambda: self._inner.set_schedule(
-                name, cron, payload, time_zone=time_zone, priority=priority, missed=missed, overlap=overlap
+                name,
+                cron,
+                payload,
+                time_zone=time_zone,
+                priority=priority,
+                missed=missed,
+                overlap=overlap,
+                tenant=tenant,
+                key=key,
+                attempts=attempts,
             )
         )
 

@@ -69,7 +69,7 @@ class Threads:
     def __init__(self, name: str, limit: int, idle_timeout: float | None = None) -> None:
         """Only a pool that never reaches its limit may have an `idle_timeout`, after which a thread exits."""
         self._name = name
-        self.limit = limit
+        self._limit = limit
         self._idle_timeout = idle_timeout
         self._threads: set[threading.Thread] = set()
         self._queue: queue.Queue[Callback | None] | queue.SimpleQueue[Callback | None]
@@ -85,7 +85,7 @@ class Threads:
 
     def _reserve(self) -> None:
         """Sets a thread aside for one call."""
-        if not self._take_idle() and len(self._threads) < self.limit:
+        if not self._take_idle() and len(self._threads) < self._limit:
             thread = threading.Thread(target=self._serve, name=self._name, daemon=True)
             start_thread(thread)
             self._threads.add(thread)
@@ -127,7 +127,10 @@ class Threads:
             except BaseException:
                 log.exception("a callback failed")
             del work
-            self._idle.append(None)
+            self._after_call()
+
+    def _after_call(self) -> None:
+        self._idle.append(None)
 
 
 class _Call[T]:

@@ -2,7 +2,6 @@
 
 import asyncio
 import math
-from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from .._core import wire
@@ -10,11 +9,12 @@ from .._core.log import log
 from .._core.timing import Interrupted, Signal, now, uncancellable, wait_any
 from .._core.transport import Request, request_id
 from .._core.wire import Json
-from ..errors import BatonError, Lost, Postpone
+from ..errors import BatonError, Lost, Postpone, QuotaExceeded
 from ..hooks import Operation, Outcome
 from . import _outcome
-from ._job import Job, Origin
+from ._job import Job
 from ._outcome import Verdict
+from ._unfinished import check_result
 
 if TYPE_CHECKING:
     from ._worker import Worker
@@ -27,33 +27,28 @@ _EXTENSION_TIMEOUT = 1.0
 _HUNG_AFTER = 2.0
 # Time for the task that waits for an abandoned thread or process to end.
 _DETACH_TIMEOUT = 0.1
-
-
-@dataclass(frozen=True)
-class Terms(Origin):
-    """The settings under which a queue's jobs are claimed, from the worker's options and the last poll."""
-
-    attempts: int = 0
-    """0 selects the queue's policy."""
+# How long a job is postponed if the store has no room for its acknowledgement.
+_NO_ROOM_DELAY_MS = 5000
 
 
 class Attempt:
-    """Occupies one slot of a worker until the outcome is delivered and the handler has ended."""
+    """Occupies one slot until the outcome is delivered and the handler has ended, or until the handler is hung."""
 
-    def __init__(self, worker: Worker, terms: Terms, job: Job) -> None:
+    def __init__(self, worker: Worker, job: Job) -> None:
         self.job = job
         self.isolated = bool(job._message.get("isolated"))
         # Fires when the handler starts, or the job is given up without running.
         self.admitted = Signal()
-        # Fires when the outcome has been reported. A handler that is past its time limit may still run.
+        # Fires when the outcome has been reported, or no longer counts. The handler may still run.
         self.settled = Signal()
+        # Fires when a stopping worker no longer waits for the hung handler.
+        self.dropped = Signal()
         self._worker = worker
         self._engine = worker._engine()
-        self._terms = terms
         self._claim = job._claim
-        self._name = f"job {job.id} of queue {terms.queue!r}"
+        self._name = f"job {job.id} of queue {job.queue!r}"
         # The server takes a worker's limit of 1 for a permanent failure, which would override the job's own limit.
-        self._max_attempts: int = job._message.get("max_attempts") or terms.attempts
+        self._max_attempts: int = worker._max_attempts and (job.max_attempts or worker._max_attempts)
         # The server resolves the limit from the job, worker and policy, and enforces it too.
         self._limit: float = job._message.get("time_limit_ms", 0) / 1000 or math.inf
         self._overdue = Lost(f"the job exceeded its time limit of {self._limit:g} s", "TIME_LIMIT")
@@ -65,11 +60,10 @@ class Attempt:
         self._handler: asyncio.Task[Verdict] | None = None
         self._handler_ended = math.inf
         self._is_signalled = False
-        # When the handler was told that its attempt is over.
-        self._revoked = math.inf
+        self._hang_timer: asyncio.TimerHandle | None = None
 
     async def run(self) -> None:
-        job, queue, observers = self.job, self._terms.queue, self._engine.observers
+        job, queue, observers = self.job, self.job.queue, self._engine.observers
         end = observers.start(Operation("job", "queue", queue, job.token, job.id)) if observers.hooks else None
         result: tuple[Outcome, BaseException | None] = "cancelled", None
         try:
@@ -85,12 +79,21 @@ class Attempt:
             if end:
                 end(*result)
             await self._join_handler()
+            if self._hang_timer:
+                self._hang_timer.cancel()
             # A session that is presumed lost is revoked once it has no claims.
             self._claim.session.remove_claim(queue, job.id, job.token)
 
-    def is_hung(self) -> bool:
-        """May be called from any thread."""
-        return self._handler_ended == math.inf and now() >= self._revoked + _HUNG_AFTER
+    def _watch_for_hang(self) -> None:
+        # A child process is killed instead.
+        if not self._hang_timer and not self._worker._pool:
+            self._hang_timer = asyncio.get_running_loop().call_later(_HUNG_AFTER, self._give_up_slot)
+
+    def _give_up_slot(self) -> None:
+        if self._handler and not self._handler.done():
+            log.warning("the handler of %s is hung, and no longer counts towards the concurrency", self._name)
+            self.settled._set()
+            self._worker._add_hung(self)
 
     async def wait_out_isolation(self) -> None:
         """Waits until an admitted suspect has ended, or a job of its worker has run for the isolation time."""
@@ -120,7 +123,7 @@ class Attempt:
             self._claim.lose(error)
             return False
         except BatonError as error:
-            self._worker._report(error, queue=self._terms.queue)
+            self._worker._report(error, queue=self.job.queue)
             return False
         self._started = now()
         return True
@@ -138,7 +141,7 @@ class Attempt:
                 await self._join_handler()
                 raise
         if not handler.done():
-            log.warning("returning %s: its handler has not stopped after the grace period", self._name)
+            log.warning("returning %s: the worker has given up waiting for its handler", self._name)
             self.job._abandoned._set()
             return Verdict("return", claim.error())
         raised = asyncio.CancelledError() if handler.cancelled() else handler.exception()
@@ -158,7 +161,7 @@ class Attempt:
         self._claim.limit(self._limit, self._overdue, slack=_EXTENSION_TIMEOUT)
         self.admitted._set()
         try:
-            await self._worker._handler(self.job)
+            check_result(await self._worker._handler(self.job))
         except Postpone as raised:
             return _outcome.postponement(raised.delay)
         except Exception as raised:
@@ -182,24 +185,24 @@ class Attempt:
             if claim.expiry < math.inf and min(now(), self._handler_ended) >= claim.expiry:
                 if not await self._extend():
                     return False
-            elif handler.done():
+            elif handler.done() or self.dropped.is_set():
                 return True
             elif not self._is_signalled:
                 if await wait_any(claim.expiry, handler, *signals):
                     self._signal()
             elif not worker._given_up.is_set():
-                await wait_any(claim.expiry, handler, worker._given_up)
+                await wait_any(claim.expiry, handler, self.dropped, worker._given_up)
             elif worker._abandons_handlers.is_set():
                 return True
             else:
-                await wait_any(claim.expiry, handler, worker._abandons_handlers)
+                await wait_any(claim.expiry, handler, self.dropped, worker._abandons_handlers)
 
     def _signal(self) -> None:
         """Tells the handler to stop, once: a second cancellation would interrupt its cleanup."""
         if self._handler and not self._handler.done() and not self._is_signalled:
             self._is_signalled = True
             if self.job._is_removed():
-                self._revoked = now()
+                self._watch_for_hang()
             self._claim.dismiss(self._claim.error() or Lost("the worker is stopping", "CLAIM_ENDED"))
             self._handler.cancel()
 
@@ -207,7 +210,7 @@ class Attempt:
         """Adopts a time limit that an operator has extended. Returns whether there is one."""
         if self._claim.lost.is_set():
             return False
-        asked, body = now(), {"queue": self._terms.queue, "id": self.job.id}
+        asked, body = now(), {"queue": self.job.queue, "id": self.job.id}
         try:
             info = await self._engine.send(Request("/v1/queue/job", body, deadline=asked + _EXTENSION_TIMEOUT))
         except BatonError:
@@ -222,7 +225,7 @@ class Attempt:
         log.warning("%s: %s", self._name, self._overdue)
         self._claim.lose(self._overdue)
         self.job._overdue._set()
-        self._revoked = min(self._revoked, now())
+        self._watch_for_hang()
         self._signal()
         return Verdict("fail", self._overdue)
 
@@ -230,8 +233,8 @@ class Attempt:
         """Waits for a handler that has outlived its attempt, unless a stopping worker gives up on it."""
         handler, worker = self._handler, self._worker
         if handler and not handler.done():
-            await uncancellable(wait_any(math.inf, handler, worker._given_up))
-            await uncancellable(wait_any(math.inf, handler, worker._abandons_handlers, self.job._overdue))
+            await uncancellable(wait_any(math.inf, handler, self.dropped, worker._given_up))
+            await uncancellable(wait_any(math.inf, handler, self.dropped, worker._abandons_handlers, self.job._overdue))
             if not handler.done():
                 self.job._abandoned._set()
                 await uncancellable(wait_any(now() + _DETACH_TIMEOUT, handler))
@@ -244,7 +247,7 @@ class Attempt:
             fields = _outcome.acknowledgement(self.job._effects)
         elif verdict.verb == "fail" and verdict.cause is not None:
             fields = _outcome.failure(verdict.cause, self._max_attempts, with_stack_trace=True)
-            worker._report(verdict.cause, logged=self.job._overdue.is_set(), queue=self._terms.queue)
+            worker._report(verdict.cause, logged=self.job._overdue.is_set(), queue=self.job.queue)
         elif loss and not worker._enclosure.loss():
             self._report_loss(loss)
         if verdict.delay_ms:
@@ -256,22 +259,26 @@ class Attempt:
                 await worker._deliver(f"/v1/queue/{verdict.verb}", {**self.job._identity(), **fields}, request_id())
         except BatonError as error:
             if not isinstance(error, Lost):
-                worker._report(error, queue=self._terms.queue)
+                worker._report(error, queue=self.job.queue)
             elif verdict.verb == "acknowledge" or not loss:
                 self._report_loss(loss or error)
             # The server can refuse results, follow-ups or a delay. The job must not stay claimed.
             is_gone = isinstance(error, Lost) and not (verdict.is_success and self.job._effects)
             if (verdict.is_success or verdict.verb == "fail") and wire.is_refusal(error) and not is_gone:
-                await self._fail_refused(error)
+                await self._end_refused(verdict, error)
             return self._classify(verdict, error)
         return self._classify(verdict, None)
 
-    async def _fail_refused(self, refusal: BatonError) -> None:
-        body = {**self.job._identity(), **_outcome.failure(refusal, self._max_attempts, with_stack_trace=False)}
+    async def _end_refused(self, verdict: Verdict, refusal: BatonError) -> None:
+        # A lack of room is not the job's fault, so it costs no attempt.
+        if verdict.verb == "acknowledge" and isinstance(refusal, QuotaExceeded):
+            verb, fields = "return", {"delay_ms": _NO_ROOM_DELAY_MS}
+        else:
+            verb, fields = "fail", _outcome.failure(refusal, self._max_attempts, with_stack_trace=False)
         try:
-            await self._worker._deliver("/v1/queue/fail", body, request_id())
+            await self._worker._deliver(f"/v1/queue/{verb}", {**self.job._identity(), **fields}, request_id())
         except BatonError as error:
-            log.info("cannot fail %s: %s", self._name, error)
+            log.info("cannot %s %s: %s", verb, self._name, error)
 
     def _report_loss(self, loss: Lost) -> None:
         log.info("%s is no longer claimed: %s", self._name, loss)

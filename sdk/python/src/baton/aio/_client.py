@@ -19,6 +19,7 @@ from ._primitives import Barrier, Counter, Latch, RateLimiter
 from ._queue import Queue
 from ._services import Group, Service
 from ._shards import ShardConfig, ShardGroup
+from ._unfinished import checked
 from ._view import View
 from ._worker import Handler, Middleware, Worker, WorkerOptions
 
@@ -171,7 +172,7 @@ class Client:
         The queues that have jobs are served in proportion to their `weights`, which default to 1.
         """
         handler, queues = route(handlers, weights)
-        return Worker(self._engine, next(iter(queues)), wrap(handler, middleware), options, weights=queues)
+        return Worker(self._engine, next(iter(queues)), wrap(handler, middleware, checked), options, weights=queues)
 
     async def work_queues(
         self,

@@ -15,8 +15,9 @@ from .._core.pickling import ProcessLocal
 from .._core.timing import Signal
 from .._core.wire import Json
 from ..errors import Invalid, Lost
-from ..records import Content, Data, NewJob, PushMiddleware
+from ..records import BatchOutcome, Content, Data, NewJob, PushMiddleware
 from . import _push
+from ._job_info import batch_outcome
 from ._progress import ProgressWriter
 from ._push import PushOptions
 
@@ -70,12 +71,16 @@ class BaseJob(ProcessLocal, ABC):
         self.data: bytes = wire.content(message)
         self.attempt: int = message.get("attempt", 1)
         """Number of this attempt, starting at 1."""
+        self.max_attempts: int | None = message.get("max_attempts") or None
+        """Number of the attempt whose failure dead-letters the job. `None` means unlimited."""
         self.last_error: str = message.get("last_error", "")
         self.group: str = message.get("group", "")
         self.key: str = message.get("key", "")
         self.tenant: str = message.get("tenant", "")
         self.part_of: str = message.get("part_of", "")
         self.after: str = message.get("after", "")
+        self.batch: BatchOutcome | None = batch_outcome(message)
+        """The outcome of the parts that this job has waited for, if any."""
         self.headers: dict[str, str] = message.get("headers", {})
 
     def __repr__(self) -> str:
@@ -83,12 +88,12 @@ class BaseJob(ProcessLocal, ABC):
 
     @property
     def text(self) -> str:
-        """The payload, decoded as UTF-8."""
-        return self.data.decode()
+        """The payload, decoded as UTF-8 without a byte order mark. Invalid UTF-8 raises `UnicodeDecodeError`."""
+        return self.data.decode("utf-8-sig")
 
     def json(self) -> Any:
-        """Parses the payload as JSON."""
-        return json.loads(self.data)
+        """Parses `text` as JSON."""
+        return json.loads(self.text)
 
     @property
     def enqueued_at(self) -> datetime | None:
@@ -139,8 +144,8 @@ class BaseJob(ProcessLocal, ABC):
         """Adds a follow-up: a job that is pushed atomically with the acknowledgement of this one. Does no IO.
 
         An empty `queue` means the job's own. Raises `Invalid` beyond 1000 follow-ups or 1 MiB in total. If the server
-        refuses a follow-up, none is pushed and the attempt fails. A full queue accepts follow-ups,
-        and the server then withholds the next jobs of this job's queue until there is room.
+        refuses a follow-up, none is pushed and the attempt fails. A capacity or quota refuses no follow-up:
+        the server slows the tenant's next jobs in this job's queue instead.
         """
         self._add_follow_ups("then_push", queue, [NewJob(payload, **options)])
 

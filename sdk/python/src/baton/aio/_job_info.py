@@ -2,7 +2,7 @@
 
 from .._core import wire
 from .._core.wire import Json
-from ..records import JobFailure, JobInfo, JobOutput, JobProgress, JobRef
+from ..records import BatchOutcome, JobFailure, JobInfo, JobOutput, JobProgress, JobRef
 
 
 def job_info(info: Json) -> JobInfo:
@@ -29,7 +29,14 @@ def job_info(info: Json) -> JobInfo:
         part_of=job.get("part_of", ""),
         after=job.get("after", ""),
         superseded=bool(job.get("superseded")),
+        batch=batch_outcome(job),
     )
+
+
+def batch_outcome(job: Json) -> BatchOutcome | None:
+    if (batch := job.get("batch")) is None:
+        return None
+    return BatchOutcome(*(int(batch.get(name, 0)) for name in ("total", "finished", "dead")))
 
 
 def _failure(failure: Json) -> JobFailure:

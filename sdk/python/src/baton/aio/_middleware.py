@@ -6,19 +6,22 @@ from collections.abc import Callable, Iterable, Mapping
 from .._core import wire
 from ..errors import Invalid
 from ._job import BaseJob
+from ._unfinished import refuse_generator
 
 
 def wrap[J: BaseJob, R](
     handler: Callable[[J], R],
     middleware: Iterable[Callable[[J, Callable[[J], R]], R]],
-    guard: Callable[[Callable[[J], R]], Callable[[J], R]] = lambda inner: inner,
+    guard: Callable[[Callable[[J], R]], Callable[[J], R]],
 ) -> Callable[[J], R]:
     """Applies middleware, of which the first is the outermost. `guard` wraps the function that each one calls."""
+    refuse_generator(handler)
     if callable(middleware):
         raise Invalid(f"invalid middleware {middleware!r}: expected a list")
     for outer in reversed(wire.many("middleware", middleware)):
         if not callable(outer):
             raise Invalid(f"invalid middleware {outer!r}: expected a function of the job and the next handler")
+        refuse_generator(outer)
         handler = functools.partial(_apply, outer, guard(handler))
     return handler
 
@@ -33,6 +36,8 @@ def route[J: BaseJob, R](
     """Returns a handler that passes each job to the handler of its queue, and the weight of every queue."""
     if not isinstance(handlers, Mapping) or not handlers or not all(map(callable, handlers.values())):
         raise Invalid(f"invalid handlers {handlers!r:.100}: expected a non-empty dict of handlers by queue name")
+    for handler in handlers.values():
+        refuse_generator(handler)
     weights = weights or {}
     if not isinstance(weights, Mapping):
         raise Invalid(f"invalid weights {weights!r:.100}: expected a dict of integers by queue name")

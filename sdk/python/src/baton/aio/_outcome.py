@@ -73,10 +73,7 @@ def stack_trace(raised: BaseException) -> str:
 
 def acknowledgement(effects: Json) -> Json:
     """Returns the fields of AcknowledgeJob."""
-    fields = {**effects, "results": [{"key": key, "data": data} for key, data in effects.get("results", {}).items()]}
-    if "follow_ups" in effects:
-        fields["exceed_capacity"] = True
-    return fields
+    return {**effects, "results": [{"key": key, "data": data} for key, data in effects.get("results", {}).items()]}
 
 
 def failure(raised: BaseException, attempts: int, *, with_stack_trace: bool) -> Json:

@@ -52,6 +52,8 @@ class PushOptions(TypedDict, total=False):
     """Adds the job to the set with this name, in the job's queue. `push_batch` creates a set."""
     after: str
     """Blocks the job until this set has no unfinished part. Prefer `push_batch`."""
+    allow_dead_parts: bool
+    """Lets a waiting job start once every part has finished or is dead. Its handler reads `job.batch`."""
 
 
 class _WaitingJob(NewJob):
@@ -210,6 +212,8 @@ def encode_job(queue: str, job: NewJob, middleware: Sequence[PushMiddleware]) ->
     for field in ("tenant", "part_of", "after"):
         if (name := getattr(job, field)) != "":
             body[field] = wire.text(field, name)
+    if job.allow_dead_parts:
+        body["allow_dead_parts"] = True
     if isinstance(job, _WaitingJob):
         body["allow_empty_set"] = True
     if (job.headers or middleware) and (headers := _headers(queue, job.headers or {}, middleware)):

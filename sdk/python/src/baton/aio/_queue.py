@@ -49,9 +49,18 @@ from . import _push
 from ._job_info import job_info
 from ._middleware import wrap
 from ._push import PushOptions
+from ._unfinished import checked
 from ._worker import Handler, Middleware, Worker, WorkerOptions
 
-_POLICY_DURATIONS = ("backoff", "backoff_max", "time_limit", "dead_retention", "completed_retention", "rate_period")
+_POLICY_DURATIONS = (
+    "backoff",
+    "backoff_max",
+    "time_limit",
+    "dead_retention",
+    "completed_retention",
+    "rate_period",
+    "unique_for",
+)
 _BULK_WAIT = 25
 # The time beyond its timeout that a wait for a job has for the last response.
 _LAST_RESPONSE = 1.5
@@ -79,7 +88,8 @@ class Queue:
     async def push_many(self, jobs: Iterable[NewJob | Content]) -> list[Pushed]:
         """Enqueues any number of jobs in order.
 
-        A large batch is committed in parts. If one fails, the error's `pushed` has the results of the earlier parts.
+        The queue's capacity admits or refuses the whole list. A large list takes several requests. If one fails, as in
+        an outage, the error's `pushed` has the results of the earlier ones.
         """
         listed = wire.many("jobs", jobs)
         return await self._push_many(map(self._encode, listed), _push.order_names(self._name, listed))
@@ -87,9 +97,9 @@ class Queue:
     async def push_batch(self, parts: Iterable[NewJob | Content], then: Iterable[NewJob | Content]) -> PushedBatch:
         """Enqueues `parts`, and the jobs in `then`, which start once no part is unfinished.
 
-        There may be no parts. A dead part blocks the waiting jobs until it is revived or deleted.
-        A large batch takes several requests, as in `push_many`, and the waiting jobs go last. Give
-        the jobs keys to make the call safe to repeat: unfinished jobs are then not added twice.
+        There may be no parts. A dead part blocks a waiting job that lacks `allow_dead_parts`, until it is revived or
+        deleted by ID. The batch is admitted as in `push_many`, and the waiting jobs go last. Give the jobs keys to make
+        the call safe to repeat: it then adds no job that is unfinished, or within the policy's `unique_for`.
         """
         batch = _push.Batch(parts, then)
         names = _push.order_names(self._name, batch.with_options)
@@ -124,8 +134,15 @@ class Queue:
     async def _push_parts(self, jobs: Iterable[Json], batch_bytes: int) -> list[Pushed]:
         parts = await _split(jobs, batch_bytes)
         pushed: list[Pushed] = []
+        total = remaining = sum(map(len, parts))
         for part in parts:
-            request = Request("/v1/queue/push-all", {"queue": self._name, "jobs": part}, request_id(), write=True)
+            body: Json = {"queue": self._name, "jobs": part}
+            # The first request reserves nothing, but is refused unless the whole list fits.
+            if remaining < total:
+                body["admitted"] = True
+            if remaining := remaining - len(part):
+                body["remaining"] = remaining
+            request = Request("/v1/queue/push-all", body, request_id(), write=True)
             try:
                 response = await self._engine().send(request)
             except BatonError as error:
@@ -133,7 +150,6 @@ class Queue:
                 if is_too_large and len(parts) == 1 and len(await _split(part, 0)) > 1:
                     return await self._push_parts(part, 0)
                 if pushed:
-                    total = sum(map(len, parts))
                     error.args = (f"pushed the first {len(pushed)} of {total} jobs, then failed: {error}",)
                     error.pushed = pushed
                 raise
@@ -274,6 +290,11 @@ class Queue:
         response = await self._bulk_write("/v1/queue/revive", {**selection, "force": bool(force)})
         return int(response.get("revived", 0))
 
+    async def run_now(self, ids: Iterable[str]) -> int:
+        """Ends the delay or retry backoff of the given jobs. Returns how many became available."""
+        response = await self._engine().write("/v1/queue/run-now", {"queue": self._name, "ids": wire.many("ids", ids)})
+        return int(response.get("promoted", 0))
+
     async def cancel(self, job_id: str) -> bool:
         """Deletes a job in any state and returns whether it existed. A running handler is signalled."""
         response = await self._engine().write("/v1/queue/cancel", {"queue": self._name, "ids": [job_id]})
@@ -287,14 +308,20 @@ class Queue:
         *,
         time_zone: str = "",
         priority: int | None = None,
-        missed: Missed = "SKIP",
+        missed: Missed | None = None,
         overlap: Overlap = "ALLOW",
+        tenant: str = "",
+        key: str = "",
+        attempts: int | None = None,
     ) -> Schedule:
         """Creates or replaces a schedule, which pushes a job at each tick. A paused schedule stays paused.
 
         `cron` may start with a field for the seconds. `time_zone` is an IANA name, and defaults to UTC.
+        By default, the last missed tick runs. `tenant`, `key` and `attempts` apply to each job, as in `push`.
         """
-        fields = {"cron": cron, "time_zone": time_zone, "missed": missed, "overlap": overlap}
+        options = {"missed": missed, "tenant": tenant, "key": key, "attempts": attempts}
+        fields: Json = {"cron": cron, "time_zone": time_zone, "overlap": overlap}
+        fields |= {field: value for field, value in options.items() if value}
         return await self._set_schedule(name, {**fields, **_push.content(payload, priority)})
 
     async def pause_schedule(self, name: str) -> Schedule:
@@ -337,7 +364,7 @@ class Queue:
 
         `middleware` wraps the handler. The first one is the outermost.
         """
-        return Worker(self._engine, self._name, wrap(handler, middleware), options)
+        return Worker(self._engine, self._name, wrap(handler, middleware, checked), options)
 
     async def work(
         self, handler: Handler, *, middleware: Sequence[Middleware] = (), **options: Unpack[WorkerOptions]
@@ -347,12 +374,7 @@ class Queue:
 
 
 def _filters(tenant: str | None, job_set: str | None) -> Json:
-    filters = {field: name for field, name in (("tenant", tenant), ("set", job_set)) if name is not None}
-    # An empty name would select the whole queue.
-    for field, name in filters.items():
-        if not wire.text(field, name):
-            raise Invalid(f"{field} must not be empty; omit it to select all jobs")
-    return filters
+    return {field: wire.text(field, name) for field, name in (("tenant", tenant), ("set", job_set)) if name is not None}
 
 
 def _size(job: Json) -> int:
@@ -386,8 +408,8 @@ def _tenant(info: Json) -> TenantInfo:
 
 
 def _job_set(info: Json) -> JobSetInfo:
-    parts, dead = int(info.get("parts", 0)), int(info.get("dead", 0))
-    return JobSetInfo(info.get("name", ""), parts, dead, info.get("waiting_job", ""))
+    parts, dead, total, finished = (int(info.get(name, 0)) for name in ("parts", "dead", "total", "finished"))
+    return JobSetInfo(info.get("name", ""), parts, dead, info.get("waiting_job", ""), total, finished)
 
 
 def _dead_job(job: Json) -> DeadJob:
@@ -427,4 +449,7 @@ def _schedule(info: Json) -> Schedule:
         info.get("failures", 0),
         info.get("problem", ""),
         info.get("skips", 0),
+        schedule.get("tenant", ""),
+        schedule.get("key", ""),
+        schedule.get("attempts") or None,
     )

@@ -18,15 +18,16 @@ from .._core.wire import Json
 from .._core.work import current_enclosure, open_blocks
 from ..errors import BatonError, Busy, Closed, Denied, Invalid, JobFailed, OutcomeUnknown, Unsupported
 from ..records import Duration
-from ._attempt import Attempt, Terms
-from ._job import Job
+from ._attempt import Attempt
+from ._job import Job, Origin
 from ._outbox import Acknowledgement, Outbox
 from ._outcome import ChildFailed, reason
 
 _MAX_CLAIMS = 60
 # One claim of a worker with several queues fills at most this share of its slots, so that the weights hold.
 _CLAIM_SHARE = 0.25
-_DEFAULT_ATTEMPTS = 25
+# A worker tolerates this many hung handlers, or one for each slot if that is more.
+_HUNG_MAX = 32
 _DEFAULT_GRACE = 30
 # Kubernetes kills a pod 30 s after SIGTERM.
 _SIGNAL_GRACE = 25
@@ -48,11 +49,11 @@ class WorkerOptions(TypedDict, total=False):
     """Keyword arguments of a worker."""
 
     concurrency: int
-    """Maximum number of handlers that run at once. Default: 1."""
+    """Maximum number of handlers that run at once, apart from hung ones. Default: 1."""
     grace: Duration
     """How long a stopping worker waits before it signals its handlers. Default: 30, or 25 with `stop_on_signals`."""
     attempts: int | None
-    """Attempts after which a job is dead-lettered. Default: that of the queue's policy, or 25."""
+    """Attempts after which a job is dead-lettered. Default: that of the queue's policy."""
     time_limit: Duration | None
     """Maximum duration of an attempt. Default: that of the queue's policy, or unlimited."""
     on_error: Callable[[BaseException], object] | None
@@ -95,7 +96,8 @@ class Worker(ProcessLocal):
                 raise TypeError(f"unknown worker option {name!r}: the options are {known}")
         attempts, time_limit = options.get("attempts"), options.get("time_limit")
         self._engine = engine
-        self._queue = queue
+        # The queue of the next poll.
+        self._origin = Origin(queue, engine.push_middleware)
         # Empty for a single queue, which needs no selection.
         self._weights = (
             [{"queue": name, "weight": weight} for name, weight in weights.items()]
@@ -112,7 +114,8 @@ class Worker(ProcessLocal):
         self._stop_on_signals = bool(options.get("stop_on_signals"))
         grace = options.get("grace", _SIGNAL_GRACE if self._stop_on_signals else _DEFAULT_GRACE)
         self._grace = wire.duration("grace", grace)
-        self._max_attempts = None if attempts is None else wire.count("attempts", attempts)
+        # 0 selects the queue's policy.
+        self._max_attempts = 0 if attempts is None else wire.count("attempts", attempts)
         self._time_limit = None if time_limit is None else wire.duration("time_limit", time_limit, positive=True)
         self._on_error = options.get("on_error")
         self._pool = pool
@@ -120,9 +123,10 @@ class Worker(ProcessLocal):
         self._abandons_handlers = Signal()
         if pool:
             self._abandons_handlers._set()
-        # The terms of the next poll. None until a poll or a selection has returned the queue's policy.
-        self._terms: Terms | None = None
         self._attempts: dict[Attempt, asyncio.Task[None]] = {}
+        # The attempts that have given up their slot.
+        self._hung: set[Attempt] = set()
+        self._awaits_hung = True
         self._outbox = Outbox()
         # Whether the latest claim got as many jobs as it asked for, so that the next one probably need not wait.
         self._has_backlog = False
@@ -238,12 +242,34 @@ class Worker(ProcessLocal):
             self._finished._set()
 
     def _check_health(self) -> BatonError | None:
-        if sum(attempt.is_hung() for attempt in self._attempts.copy()) < self._concurrency:
-            return self._retries.error()
+        return self._hung_error() or self._retries.error()
+
+    def _hung_error(self) -> Busy | None:
+        """May be called from any thread."""
+        if (count := len(self._hung)) <= max(_HUNG_MAX, self._concurrency):
+            return None
         return Busy(
-            f"all slots of the worker of {self._name} are hung: "
-            "their handlers ignore a time limit or a cancellation; restart the process"
+            f"{count} handlers of the worker of {self._name} are hung: they ignore a time limit or a cancellation; "
+            "restart the process, and give their blocking calls a timeout"
         )
+
+    def _add_hung(self, attempt: Attempt) -> None:
+        self._hung.add(attempt)
+        self._slot_freed._pulse()
+        if not self._awaits_hung:
+            attempt.dropped._set()
+        self._end_if_hung()
+
+    def _end_if_hung(self) -> None:
+        """A background worker only stops claiming, because nobody would notice its end."""
+        if self._is_awaited and not self._stopping.is_set() and (error := self._hung_error()):
+            self._fail(error)
+            self._drop_hung()
+
+    def _drop_hung(self) -> None:
+        self._awaits_hung = False
+        for attempt in self._hung:
+            attempt.dropped._set()
 
     async def _keep_grace(self) -> None:
         try:
@@ -253,10 +279,12 @@ class Worker(ProcessLocal):
             await asyncio.sleep(_GIVE_UP_TIMEOUT)
         finally:
             self._given_up._set()
+            self._drop_hung()
 
     def _free_slots(self) -> int:
         """Includes the slots that the next claim frees with its acknowledgements."""
-        return (self._pool.size if self._pool else self._concurrency) - len(self._attempts) + len(self._outbox.held)
+        busy = len(self._attempts) - len(self._hung) - len(self._outbox.held)
+        return (self._pool.size if self._pool else self._concurrency) - busy
 
     async def _acknowledge_with_claim(self, job: Job) -> bool:
         """Returns False if the attempt must send the acknowledgement separately."""
@@ -270,6 +298,14 @@ class Worker(ProcessLocal):
         engine = self._engine()
         failures = misses = 0
         while not self._stopping.is_set():
+            self._end_if_hung()
+            if hung := self._hung_error():
+                self._outbox.close()
+                if not self._stopping.is_set():
+                    self._report(hung)
+                    self._retries.fail(hung)
+                    await self._stopping.wait(self._retries.delay())
+                continue
             if self._free_slots() <= 0 and not self._outbox.held:
                 await wait_any(math.inf, self._slot_freed, self._stopping)
                 continue
@@ -323,29 +359,23 @@ class Worker(ProcessLocal):
         response = await engine.send(request)
         self._retries.recover()
         if queue := response.get("queue"):
-            self._terms = self._read_terms(queue, response)
+            self._origin = Origin(queue, self._engine.push_middleware)
         return bool(queue)
 
     def _poll_body(self, session: Session) -> Json:
-        engine, terms = self._engine(), self._terms
-        # The first call claims nothing, because `attempts` depends on the policy in its response.
-        most = engine.pacer.limit_claims(min(max(self._free_slots(), 0), self._max_claims)) if terms else 0
+        most = self._engine().pacer.limit_claims(min(max(self._free_slots(), 0), self._max_claims))
         return {
-            "queue": terms.queue if terms else self._queue,
+            "queue": self._origin.queue,
             "session": session.id,
             "client_renews": True,
             "most": most,
             "wait_ms": self._poll_wait() * 1000 if most and not self._weights and not self._outbox.is_open else 0,
-            "attempts": terms.attempts if terms else self._max_attempts or _DEFAULT_ATTEMPTS,
+            "attempts": self._max_attempts,
             "value": self._label,
             "enforce_time_limit": True,
             "time_limit_ms": min(wire.millis("time_limit", self._time_limit or 0), _UINT32_MAX),
             "isolate": True,
         }
-
-    def _read_terms(self, queue: str, response: Json) -> Terms:
-        default_attempts = 0 if response.get("policy", {}).get("attempts") else _DEFAULT_ATTEMPTS
-        return Terms(queue, self._engine.push_middleware, self._max_attempts or default_attempts)
 
     async def _poll(self, session: Session) -> list[Attempt]:
         """Claims jobs and starts an attempt for each."""
@@ -369,9 +399,8 @@ class Worker(ProcessLocal):
         finally:
             session.polls.remove(polled)
             polled._set()
-        self._terms = terms = self._read_terms(body["queue"], response)
         self._has_backlog = 0 < len(response.get("jobs", ())) == body["most"]
-        return [self._start(session, terms, message) for message in response.get("jobs", ())]
+        return [self._start(session, message) for message in response.get("jobs", ())]
 
     async def _exchange(self, path: str, claim: Json, done: list[Acknowledgement]) -> Json:
         """Acknowledges and claims in one call. A stop does not end it, because only its response tells the outcomes.
@@ -406,16 +435,17 @@ class Worker(ProcessLocal):
             for each in done:
                 each.resolve(False)
 
-    def _start(self, session: Session, terms: Terms, message: Json) -> Attempt:
-        claim = session.add_claim(terms.queue, message["id"], int(message["fencing_token"]))
+    def _start(self, session: Session, message: Json) -> Attempt:
+        claim = session.add_claim(self._origin.queue, message["id"], int(message["fencing_token"]))
         claim.depend_on(self._enclosure.tenures)
-        attempt = Attempt(self, terms, Job(message, claim, terms, self._engine()))
+        attempt = Attempt(self, Job(message, claim, self._origin, self._engine()))
         task = self._attempts[attempt] = self._engine().spawn(attempt.run())
         task.add_done_callback(lambda _: self._free_slot(attempt))
         return attempt
 
     def _free_slot(self, attempt: Attempt) -> None:
         del self._attempts[attempt]
+        self._hung.discard(attempt)
         self._slot_freed._pulse()
 
     async def _abandon(self, session: Session, poll: Request) -> None:
