@@ -4,16 +4,14 @@ use std::borrow::Borrow;
 use std::future::pending;
 
 use baton_client::pb::request_op::Request;
-use baton_client::pb::{PutRequest, RequestOp};
+use baton_client::pb::{DeleteRangeRequest, PutRequest, RequestOp};
 use baton_client::{Op, v1};
 use baton_recipes_core::job_queue::policy::BATCH_MAX;
-use baton_recipes_core::job_queue::{Dir, Disposition, Finish};
-use baton_recipes_core::txn::delete;
 
-use super::finish::Finished;
 use super::handle::{BYTES_MAX, Queue, SessionQueue};
 use super::id::JobId;
 use super::job::Job;
+use super::mode::Mode;
 use crate::Error;
 use crate::task::run_detached;
 
@@ -25,12 +23,12 @@ const TOTAL_OPS_MAX: usize = 8 * TXN_OPS_MAX;
 const JOB_OPS_MAX: usize = 8;
 
 /// A job to acknowledge, and its results.
-type Ack<J> = (J, Vec<RequestOp>);
+pub(super) type Ack<J> = (J, Vec<RequestOp>);
 
 /// The result of acknowledging a batch of jobs.
 #[derive(Default)]
 pub(super) struct Acked {
-    revision: i64,
+    pub revision: i64,
     /// The jobs that were skipped because their claims were gone.
     pub lost: Vec<JobId>,
     /// The jobs that were claimed afterwards.
@@ -54,15 +52,12 @@ impl Job {
     /// Acknowledges the job and writes its results in one transaction. Only one of all the workers that ever claim the job
     /// succeeds.
     ///
-    /// The operations are puts and deletes, at most ten fewer than the server's `--max-txn-ops` (128 by default).
-    ///
-    /// Any result other than a put with a UTF-8 key and no options needs a plain transaction, as every acknowledgement does on
-    /// etcd. That transaction does not [retain](crate::QueuePolicy::completed_retention) the job, and does not wake a job that
-    /// waits to [run after](crate::OnDuplicate::RunAfter) it, which therefore starts late.
+    /// A result is a put or a delete of one UTF-8 key, without options such as a lease. A job has
+    /// at most ten fewer than the server's `--max-txn-ops` (128 by default).
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the job has an output or follow-ups and needs a plain transaction. Otherwise the same as
-    /// [`ack`](Self::ack).
+    /// [`Error::Invalid`] for any other result, in which case the job is released. Otherwise the
+    /// same as [`ack`](Self::ack).
     pub async fn ack_with<O: Into<Op>>(
         self,
         results: impl IntoIterator<Item = O>,
@@ -87,7 +82,11 @@ impl Job {
         results: Vec<RequestOp>,
         claim: usize,
     ) -> Result<(i64, Option<Job>), Error> {
-        run_detached(async move { self.report_success(results, claim).await }).await
+        run_detached(async move {
+            let acked = self.report_success(results, claim).await;
+            acked.map_err(|error| self.claim.queue.explain(error))
+        })
+        .await
     }
 
     /// Acknowledges the job and claims up to `claim` jobs, which is 0 or 1. Returns the revision and the next job.
@@ -154,7 +153,7 @@ impl Queue {
         jobs: Vec<Ack<Job>>,
         claim: usize,
     ) -> Result<(Vec<JobId>, Vec<Job>), Error> {
-        let is_foreign = |(job, _): &&Ack<Job>| job.claim.queue.name() != self.name();
+        let is_foreign = |(job, _): &&Ack<Job>| job.queue() != self.name();
         if let Some((job, _)) = jobs.iter().find(is_foreign) {
             return Err(Error::Invalid(format!(
                 "job {} belongs to queue {:?}: acknowledge it there",
@@ -181,6 +180,7 @@ impl Queue {
             Ok((lost, next))
         })
         .await
+        .map_err(|error| self.explain(error))
     }
 }
 
@@ -193,9 +193,9 @@ impl SessionQueue {
     ) -> Result<Acked, Error> {
         let jobs = || batch.iter().map(|(job, _)| job.borrow());
         jobs().for_each(Job::settle);
-        let acked = match batch.iter().map(done_job).collect() {
-            Some(acknowledge) => self.ack_on_server(acknowledge, claim).await,
-            None => Box::pin(self.ack_portable(batch, claim)).await,
+        let acked = match self.inner.mode {
+            Mode::Server => self.ack_on_server(batch, claim).await,
+            Mode::Portable => Box::pin(self.ack_portable(batch, claim)).await,
         };
         if acked.is_err() {
             jobs().for_each(Job::unsettle);
@@ -203,13 +203,13 @@ impl SessionQueue {
         acked
     }
 
-    async fn ack_on_server(
+    async fn ack_on_server<J: Borrow<Job>>(
         &self,
-        acknowledge: Vec<v1::DoneJob>,
+        batch: &[Ack<J>],
         claim: usize,
     ) -> Result<Acked, Error> {
         let request = v1::NextJobsRequest {
-            acknowledge,
+            acknowledge: batch.iter().map(done_job).collect::<Result<_, _>>()?,
             ..self.next_request(claim)
         };
         let mut response = self.next_jobs(request, pending()).await?;
@@ -222,107 +222,60 @@ impl SessionQueue {
             next: self.delivered(response)?,
         })
     }
-
-    async fn ack_portable<J: Borrow<Job>>(
-        &self,
-        batch: &[Ack<J>],
-        claim: usize,
-    ) -> Result<Acked, Error> {
-        let (mut acked, mut acks) = (Acked::default(), Vec::with_capacity(batch.len()));
-        for (job, results) in batch {
-            let job: &Job = job.borrow();
-            let (claim, mut results) = (&job.claim, results.clone());
-            if !claim.effects.lock().is_empty() {
-                let why = "the results of a job with an output or follow-ups must be puts with \
-                           UTF-8 keys and no options";
-                return Err(Error::Invalid(why.to_owned()));
-            }
-            // The server cleans up a leftover run only at its deadline, which these may lack.
-            let may_have_run =
-                claim.is_isolated || claim.attempt > 1 || job.progress.get().is_some();
-            if !claim.is_portable() && may_have_run {
-                results.push(delete(&self.inner.keys.key(Dir::Run, job.id().as_str())));
-            }
-            let held = claim.held().await?;
-            acks.push(Finish::new(held, Disposition::Ack, results));
-        }
-        while !acks.is_empty() {
-            match self.inner.finish(&mut acks).await? {
-                Finished::At(revision) => {
-                    acked.revision = revision;
-                    break;
-                }
-                Finished::Lost(indexes) => {
-                    let id = |index: &usize| JobId::parse(&acks[*index].job.id);
-                    acked.lost.extend(indexes.iter().filter_map(id));
-                    for index in indexes.into_iter().rev() {
-                        acks.remove(index);
-                    }
-                }
-            }
-        }
-        if claim > 0 {
-            // An error must not hide the acknowledgement. The worker's next `pop` reports it.
-            acked.next = self.try_pop_many(claim).await.unwrap_or_default();
-        }
-        Ok(acked)
-    }
 }
 
 pub(super) fn request_ops<O: Into<Op>>(ops: impl IntoIterator<Item = O>) -> Vec<RequestOp> {
     ops.into_iter().map(|op| op.into().op).collect()
 }
 
-/// Returns `None` if the claim is portable, or the RPC cannot express a result.
-fn done_job<J: Borrow<Job>>((job, results): &Ack<J>) -> Option<v1::DoneJob> {
+fn done_job<J: Borrow<Job>>((job, results): &Ack<J>) -> Result<v1::DoneJob, Error> {
     let job: &Job = job.borrow();
-    if job.claim.is_portable() {
-        return None;
-    }
-    Some(v1::DoneJob {
+    let Some(results) = results.iter().map(job_result).collect() else {
+        return Err(Error::Invalid(format!(
+            "cannot acknowledge job {} of queue {:?}: each result must be a put or a delete of one \
+             UTF-8 key, without options. Write anything else first, in a transaction with the \
+             job's fence",
+            job.id(),
+            job.queue()
+        )));
+    };
+    Ok(v1::DoneJob {
         id: job.id().as_str().to_owned(),
         fencing_token: job.token().revision(),
-        results: results.iter().map(job_result).collect::<Option<_>>()?,
-        exceed_capacity: job.claim.queue.worker.is_some(),
+        results,
         ..job.claim.effects.lock().to_proto()
     })
 }
 
-/// Converts a put that has a UTF-8 key and no options.
+/// Converts a put or a delete of one UTF-8 key that has no options.
 fn job_result(op: &RequestOp) -> Option<v1::JobResult> {
-    let Some(Request::RequestPut(PutRequest {
-        key,
-        value,
-        lease: 0,
-        prev_kv: false,
-        ignore_value: false,
-        ignore_lease: false,
-    })) = &op.request
-    else {
-        return None;
+    let (key, value) = match op.request.as_ref()? {
+        Request::RequestPut(PutRequest {
+            key,
+            value,
+            lease: 0,
+            prev_kv: false,
+            ignore_value: false,
+            ignore_lease: false,
+        }) => (key, Some(value.clone())),
+        Request::RequestDeleteRange(DeleteRangeRequest {
+            key,
+            range_end,
+            prev_kv: false,
+        }) if range_end.is_empty() => (key, None),
+        _ => return None,
     };
     Some(v1::JobResult {
         key: str::from_utf8(key).ok()?.to_owned(),
-        content: Some(v1::job_result::Content::Data(value.clone())),
+        delete: value.is_none(),
+        content: value.map(v1::job_result::Content::Data),
     })
 }
 
-fn is_job_result(op: &RequestOp) -> bool {
-    job_result(op).is_some()
-}
-
-/// Returns how many of the first jobs may share a request. A job that needs a plain transaction must not take the others with
-/// it, because they would not be retained.
+/// Returns how many of the first jobs may share a request.
 fn compatible_len(jobs: &[Ack<Job>]) -> usize {
-    let kind = |(job, results): &Ack<Job>| {
-        let can_share = job.claim.effects.lock().can_share_request();
-        can_share.then(|| !job.claim.is_portable() && results.iter().all(is_job_result))
-    };
-    let first = jobs.first().and_then(kind);
-    let compatible = jobs
-        .iter()
-        .take(BATCH_MAX)
-        .take_while(|job| first.is_some() && kind(job) == first);
+    let can_share = |(job, _): &&Ack<Job>| job.claim.effects.lock().can_share_request();
+    let compatible = jobs.iter().take(BATCH_MAX).take_while(can_share);
     compatible.count().max(1)
 }
 
@@ -376,11 +329,12 @@ mod tests {
     }
 
     #[test]
-    fn only_a_put_with_a_text_key_and_no_options_is_sent_as_a_job_result() {
+    fn a_job_result_is_a_put_or_delete_of_one_text_key_without_options() {
         let converts = |op: Op| job_result(&op.op).is_some();
         assert!(converts(Put::new("key", [0xff]).into()));
         assert!(!converts(Put::new([0xff], "").into()));
         assert!(!converts(Put::new("key", "").lease(7).into()));
-        assert!(!converts(Delete::key("key").into()));
+        assert!(converts(Delete::key("key").into()));
+        assert!(!converts(Delete::prefix("key").into()));
     }
 }

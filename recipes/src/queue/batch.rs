@@ -1,6 +1,7 @@
 //! Batches: parts, and the jobs that wait for them. See "Batches" in `docs/worker-protocol.md`.
 
 use baton_client::simulation::chance;
+use baton_client::v1;
 
 use super::{Job, NewJob, Pushed, Queue};
 use crate::Error;
@@ -16,6 +17,28 @@ pub struct PushedBatch {
     pub parts: Vec<Pushed>,
     /// One result for each waiting job.
     pub then: Vec<Pushed>,
+}
+
+/// The parts of the set that a job waits or has waited for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BatchOutcome {
+    /// The number of parts that were pushed.
+    pub total: u64,
+    /// The number of parts that were acknowledged, or cancelled or discarded by ID.
+    pub finished: u64,
+    /// The number of dead parts.
+    pub dead: u64,
+}
+
+impl BatchOutcome {
+    pub(super) fn from_proto(outcome: v1::BatchOutcome) -> Self {
+        Self {
+            total: outcome.total,
+            finished: outcome.finished,
+            dead: outcome.dead,
+        }
+    }
 }
 
 /// The jobs of a batch, with the waiting ones last.
@@ -64,7 +87,8 @@ impl Batch {
 
 impl Queue {
     /// Pushes `parts`, and the jobs in `then`, which start once no part is unfinished. With no
-    /// parts, they start at once. A dead part blocks them until it is revived or discarded.
+    /// parts, they start at once. A dead part blocks them until it is revived or discarded by ID,
+    /// unless they [allow dead parts](NewJob::allow_dead_parts).
     ///
     /// ```no_run
     /// # async fn example(queue: baton_recipes::Queue) -> Result<(), baton_recipes::Error> {
@@ -75,7 +99,8 @@ impl Queue {
     ///
     /// A large batch takes several requests, and the waiting jobs go last. To make the call safe to
     /// repeat, give the jobs [keys](NewJob::key): unfinished jobs are then not added twice, and
-    /// the waiting jobs still run after all parts.
+    /// the waiting jobs still run after all parts. With the policy's
+    /// [`unique_for`](crate::QueuePolicy::unique_for), finished jobs do not run again either.
     ///
     /// # Errors
     /// As [`push_all`](Self::push_all). [`Error::Invalid`] if `then` is empty, or a job names a set.

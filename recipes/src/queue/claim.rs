@@ -1,345 +1,267 @@
-//! The portable path of claiming jobs and waiting for them.
-//!
-//! While available jobs outnumber idle workers, a worker claims one directly. Otherwise it joins a wait queue, as for a lock.
-//! Only the head of that queue scans and watches, and it leaves once it has a job, so a push wakes one worker, not the herd.
-//! The other waiters poll slowly in case the head is unresponsive.
+//! A claim, and the requests that fail or release it.
+
+use std::time::{Duration, SystemTime};
 
 use baton_client::simulation::chance;
-use baton_client::{Get, Txn, pb};
-use baton_recipes_core::job_queue::policy::{BATCH_MAX, sleep_until_due, standby_interval};
-use baton_recipes_core::job_queue::{Candidate, Claimant, Claimed, Dir, Disposition, Keys};
-use baton_recipes_core::txn::response::{nested, pairs};
-use baton_recipes_core::txn::{if_created, if_modified, over};
+use baton_client::{Error as ClientError, RequestId, Txn, v1};
+use baton_recipes_core::job_queue::{Dir, HeldJob, JobMetadata, JobOptions, Policy, Relations};
 use bytes::Bytes;
+use parking_lot::Mutex;
 
-use super::finish::{Claim, Finished};
+use super::batch::BatchOutcome;
+use super::effects::Effects;
 use super::handle::{SessionQueue, malformed};
-use super::job::Job;
-use super::scan::{Limits, Scan};
-use crate::dedup::TxnOutcome;
-use crate::hold::Kind;
-use crate::retry::{Backoff, is_transient_watch, watch_failure};
-use crate::task::run_detached;
-use crate::wall_clock::now_ms;
-use crate::{Acquire, Error, LossReason, MutexGuard, Name, Token};
+use super::id::JobId;
+use super::rpc::{Call, is_refusal, is_stale};
+use crate::wall_clock::{millis, now_ms, system_time};
+use crate::{Error, Fence, Lost, Token};
 
-/// A request for one job names this many, and falls back to the next whenever one is gone.
-const ALTERNATIVES: usize = 3;
-
-/// The result of trying to claim jobs without waiting.
-enum TryClaim {
-    Jobs(Vec<Job>),
-    Empty(Box<Scan>),
+/// The outcome of a failed attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Failed {
+    /// The job is retried at this time or soon after.
+    #[doc(alias = "Retry")]
+    Again(SystemTime),
+    /// The job has been dead-lettered.
+    Dead,
+    /// The job has been deleted, because a push [replaced](crate::OnDuplicate::Replace) it while
+    /// it ran.
+    Superseded,
 }
 
-impl SessionQueue {
-    pub(super) async fn pop_portable(&self, limit: usize) -> Result<Vec<Job>, Error> {
-        if let TryClaim::Jobs(jobs) = self.try_claim(limit, true).await? {
-            return Ok(jobs);
-        }
-        let wait_queue = Name::from(self.inner.keys.line());
-        loop {
-            let turn: Acquire<MutexGuard> =
-                Acquire::new(&self.inner.session, &wait_queue, Kind::Queue);
-            let turn = tokio::select! {
-                biased;
-                turn = turn.into_future() => turn?,
-                jobs = self.stand_by(limit) => return jobs,
-            };
-            let removed = turn.lost();
-            tokio::select! {
-                biased;
-                jobs = self.wait_as_head(limit) => return jobs,
-                reason = removed => {
-                    if !matches!(reason, LossReason::Removed | LossReason::Suspended) {
-                        return Err(Error::lost(reason));
-                    }
-                    tracing::info!(queue = self.name(), "rejoining the wait queue at the back: {reason}");
-                }
-            }
-        }
-    }
-
-    pub(super) async fn try_pop_portable(&self, limit: usize) -> Result<Vec<Job>, Error> {
-        match self.try_claim(limit, false).await? {
-            TryClaim::Jobs(jobs) => Ok(jobs),
-            TryClaim::Empty(_) => Ok(Vec::new()),
-        }
-    }
-
-    /// Claims up to `limit` jobs. With `yield_to_waiters`, claims only if available jobs outnumber idle workers.
-    async fn try_claim(&self, limit: usize, yield_to_waiters: bool) -> Result<TryClaim, Error> {
-        let inner = &self.inner;
-        let mut has_promoted = false;
-        loop {
-            let mut scan = inner.scan(limit * inner.spread.get()).await?;
-            if scan.limits.slots() == 0 {
-                scan.due = None;
-                return Ok(TryClaim::Empty(Box::new(scan)));
-            }
-            // One promoting task per process, and one batch per call, is enough unless there is nothing else to do.
-            let promoting = inner.promoting.try_lock();
-            if scan.is_due() && ((promoting.is_ok() && !has_promoted) || scan.available.is_empty())
-            {
-                inner.promote_due().await?;
-                has_promoted = true;
-                continue;
-            }
-            drop(promoting);
-            let spoken_for = if yield_to_waiters { scan.waiting } else { 0 };
-            if scan.available.len().min(scan.limits.slots()) <= spoken_for {
-                return Ok(TryClaim::Empty(Box::new(scan)));
-            }
-            let limit = limit.min(scan.limits.slots());
-            let chosen = choose(
-                std::mem::take(&mut scan.available),
-                limit,
-                inner.spread.get(),
-            );
-            let queue = self.clone();
-            // The task outlives a cancelled call, and releases the jobs by dropping them.
-            let jobs =
-                run_detached(async move { queue.claim(chosen, limit == 1, &scan).await }).await?;
-            // Each lost race leaves fewer available jobs, so the loop ends.
-            if !jobs.is_empty() {
-                return Ok(TryClaim::Jobs(jobs));
-            }
-        }
-    }
-
-    async fn wait_as_head(&self, limit: usize) -> Result<Vec<Job>, Error> {
-        let mut backoff = Backoff::new();
-        loop {
-            let scan = match self.try_claim(limit, false).await? {
-                TryClaim::Jobs(jobs) => return Ok(jobs),
-                TryClaim::Empty(scan) => *scan,
-            };
-            let until_due = scan.due.map(|due| sleep_until_due(due, now_ms()));
-            let woken = tokio::select! {
-                changed = self.inner.wait_for_change(&scan) => changed,
-                () = tokio::time::sleep(until_due.unwrap_or_default()), if until_due.is_some() => Ok(()),
-            };
-            match woken {
-                Ok(()) => backoff = Backoff::new(),
-                Err(error) if is_transient_watch(&error) => {
-                    tracing::debug!(queue = self.name(), "scanning the queue again: {error}");
-                    backoff.pause().await;
-                }
-                Err(error) => return Err(watch_failure(error).into()),
-            }
-        }
-    }
-
-    /// Claims jobs that the head of the wait queue leaves unclaimed.
-    async fn stand_by(&self, limit: usize) -> Result<Vec<Job>, Error> {
-        let mut interval = standby_interval(0);
-        let mut previous = (None, None);
-        loop {
-            let jitter = u32::try_from(chance() % 512).unwrap_or(0);
-            tokio::time::sleep(interval + interval * jitter / 1024).await;
-            let scan = self.inner.scan(1).await?;
-            interval = standby_interval(scan.waiting);
-            let due = scan.due.filter(|_| scan.is_due());
-            let head = (scan.available.into_iter().next(), due);
-            if head != (None, None)
-                && head == previous
-                && let TryClaim::Jobs(jobs) = self.try_claim(limit, false).await?
-            {
-                return Ok(jobs);
-            }
-            previous = head;
-        }
-    }
-
-    /// Claims the candidates that are still available, or only the first of those. A job that earlier workers have abandoned may
-    /// move to retry backoff or the dead-letter queue instead.
-    async fn claim(
-        &self,
-        candidates: Vec<Candidate>,
-        only_one: bool,
-        scan: &Scan,
-    ) -> Result<Vec<Job>, Error> {
-        let inner = &self.inner;
-        let ids = candidates.iter().map(|job| inner.job_id(&job.key));
-        let ids = ids.collect::<Result<Vec<_>, Error>>()?;
-        let conditions = conditions(&inner.keys, &scan.limits, scan.revision);
-        let Some((revision, claims)) = self.send_claims(&candidates, only_one, conditions).await?
-        else {
-            return Ok(Vec::new());
-        };
-        inner.spread.record(match only_one {
-            true => usize::from(claims.first().is_some_and(Option::is_some)),
-            false => claims.iter().flatten().count(),
-        });
-        let token = Token::from_revision(revision);
-        let token = token.ok_or_else(|| malformed("a claim has no revision"))?;
-        let policy = self.effective(scan.limits.policy);
-        let (mut jobs, mut overdue) = (Vec::new(), Vec::new());
-        for (id, claimed) in ids.into_iter().zip(claims) {
-            let Some(claimed) = claimed else { continue };
-            let (held, disposition) = (
-                claimed.job.clone(),
-                claimed.overdue(&policy, now_ms(), chance()),
-            );
-            // An overdue job is a `Job` too, so that an error releases it.
-            let job = Job::new(Claim::portable(self.clone(), id, token, claimed, policy));
-            match disposition {
-                Some(disposition) => overdue.push((job, held, disposition)),
-                None => jobs.push(job),
-            }
-        }
-        for (job, held, disposition) in overdue {
-            let dead = match &disposition {
-                Disposition::Dead(dead) => {
-                    Some((dead.failures, dead.error.clone().unwrap_or_default()))
-                }
-                _ => None,
-            };
-            let finished = inner.finish_one(held, disposition).await?;
-            job.settle();
-            if let (Finished::At(_), Some((attempts, reason))) = (finished, dead) {
-                tracing::warn!(queue = self.name(), job = %job.id(), "job dead-lettered after {attempts} attempts: {reason}");
-            }
-        }
-        Ok(jobs)
-    }
-
-    /// Runs the claim transaction. Returns its revision and the result for each candidate, or `None` if a condition failed.
-    async fn send_claims(
-        &self,
-        candidates: &[Candidate],
-        only_one: bool,
-        conditions: Vec<pb::Compare>,
-    ) -> Result<Option<(i64, Vec<Option<Claimed>>)>, Error> {
-        let inner = &self.inner;
-        let claimant = Claimant {
-            lease: inner.session.id().lease(),
-            label: &Bytes::copy_from_slice(inner.session.label().as_bytes()),
-        };
-        let claims = candidates.iter().map(|job| Txn {
-            request: job.claim(&inner.keys, claimant),
-        });
-        let mut txn = match only_one {
-            // Each alternative is nested in the failure branch of its predecessor.
-            true => {
-                let first = claims.rev().reduce(|next, claim| claim.or_else(next));
-                first.into_iter().fold(Txn::new(), Txn::then)
-            }
-            false => claims.fold(Txn::new(), Txn::then),
-        };
-        txn.request.compare = conditions;
-        let (outcome, response) = inner
-            .lanes
-            .run_with_response(inner.session(), txn, true)
-            .await?;
-        let TxnOutcome::Done(revision) = outcome else {
-            return Ok(None);
-        };
-        let Some(response) = response else {
-            return Ok(Some((
-                revision,
-                self.recover_claims(candidates, revision).await?,
-            )));
-        };
-        let mut parent = Some(&response);
-        let claims = candidates.iter().enumerate().map(|(index, job)| {
-            let claim = match only_one {
-                true => nested(parent?, 0),
-                false => nested(&response, index),
-            };
-            parent = claim.filter(|claim| !claim.succeeded);
-            job.claimed(claim?, revision)
-        });
-        Ok(Some((revision, claims.collect())))
-    }
-
-    /// Reads the results of a claim transaction that committed at `revision` but whose response was lost.
-    async fn recover_claims(
-        &self,
-        candidates: &[Candidate],
-        revision: i64,
-    ) -> Result<Vec<Option<Claimed>>, Error> {
-        const READS: usize = 4;
-        let inner = &self.inner;
-        let mut claims = Vec::with_capacity(candidates.len());
-        for batch in candidates.chunks(BATCH_MAX / 2) {
-            let txn = batch.iter().fold(Txn::new(), |txn, job| {
-                let get = |dir| Get::key(inner.keys.path(dir, &job.id));
-                txn.then(get(Dir::Claim).keys_only())
-                    .then(get(Dir::Attempt))
-                    .then(Get::key(&job.key))
-                    .then(get(Dir::Body))
-            });
-            // Giving up would leave jobs claimed by a worker that does not know about them.
-            let request = || inner.session.client().txn(txn.clone());
-            let response = inner.session().until_settled(request).await?;
-            claims.extend(batch.iter().enumerate().map(|(index, job)| {
-                let [claim, attempt, entry, body] =
-                    std::array::from_fn(|read| pairs(&response, index * READS + read).first());
-                claim.filter(|claim| claim.create_revision == revision)?;
-                Some(job.claimed_from_keys(revision, entry?, body, attempt))
-            }));
-        }
-        Ok(claims)
+impl Failed {
+    pub(super) fn again_at(due: u64) -> Self {
+        Self::Again(system_time(Duration::from_millis(due)))
     }
 }
 
-/// Returns the conditions under which `limits`, as read at `revision`, still allow a claim.
-fn conditions(keys: &Keys, limits: &Limits, revision: i64) -> Vec<pb::Compare> {
-    let mut conditions = vec![
-        if_created(&keys.paused(), 0),
-        if_modified(&keys.policy(), limits.policy_revision),
-    ];
-    if limits.policy.concurrency.is_some() {
-        // A condition cannot count keys. Without a new claim, however, the count can only have fallen.
-        let claims = keys.all(Dir::Claim);
-        conditions.push(pb::Compare {
-            result: pb::compare::CompareResult::Less.into(),
-            ..over(if_created(&claims.key, revision + 1), claims.range_end)
-        });
-    }
-    conditions
+/// How to continue after a failed attempt.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Retry {
+    ByPolicy,
+    After(Duration),
+    Never,
 }
 
-/// Picks a random one of the first `spread` batches of `limit` jobs. A single job comes with random alternatives.
-fn choose<T>(mut available: Vec<T>, limit: usize, spread: usize) -> Vec<T> {
-    let random = |below: usize| usize::try_from(chance() % below as u64).unwrap_or(0);
-    let batches = spread.min(available.len().div_ceil(limit)).max(1);
-    let batch = random(batches);
-    if limit == 1 {
-        available.truncate(batches.max(ALTERNATIVES));
-        let mut chosen = vec![available.remove(batch)];
-        while chosen.len() < ALTERNATIVES && !available.is_empty() {
-            chosen.push(available.remove(random(available.len())));
+/// A worker's claim on a job. Dropping it does not release the job.
+pub(super) struct Claim {
+    pub queue: SessionQueue,
+    pub id: JobId,
+    pub token: Token,
+    pub payload: Bytes,
+    pub attempt: u32,
+    /// The limit that applies to the job. `None` for unlimited.
+    pub max_attempts: Option<u32>,
+    pub batch: Option<BatchOutcome>,
+    pub metadata: JobMetadata,
+    /// The policy at the time of the claim, with the handle's overrides and the time limit that the server enforces.
+    pub policy: Policy,
+    /// Whether the server enforces the time limit.
+    pub is_enforced: bool,
+    /// Whether the job is suspected of crashing its workers. Its attempt begins only with [`start`](Self::start).
+    pub is_isolated: bool,
+    /// A suspect's isolation ends once a job of its worker has run for this long. `None` for never.
+    pub isolation: Option<Duration>,
+    /// Whether this is the last attempt of a suspect.
+    pub is_exclusive: bool,
+    pub effects: Mutex<Effects>,
+    /// The state that a claim of the portable queue needs for its transactions.
+    pub portable: Option<HeldJob>,
+}
+
+impl Claim {
+    pub(super) fn from_proto(
+        queue: SessionQueue,
+        job: v1::Job,
+        mut policy: Policy,
+    ) -> Result<Self, Error> {
+        let enforced = Some(job.time_limit_ms).filter(|limit| *limit > 0);
+        policy.time_limit_ms = enforced.or(policy.time_limit_ms);
+        let text = |text: String| Some(text).filter(|text| !text.is_empty());
+        let token = Token::from_revision(job.fencing_token);
+        Ok(Self {
+            id: JobId::from_string(job.id)
+                .ok_or_else(|| malformed("a claimed job has an invalid ID"))?,
+            token: token.ok_or_else(|| malformed("a claimed job has no fencing token"))?,
+            payload: match job.content {
+                Some(v1::job::Content::Text(text)) => text.into(),
+                Some(v1::job::Content::Data(data)) => data,
+                None => Bytes::new(),
+            },
+            attempt: job.attempt.max(1),
+            max_attempts: Some(job.max_attempts).filter(|max| *max > 0),
+            batch: job.batch.map(BatchOutcome::from_proto),
+            metadata: JobMetadata {
+                error: text(job.last_error),
+                group: text(job.group),
+                key: text(job.key),
+                options: JobOptions {
+                    headers: job.headers,
+                    ..JobOptions::default()
+                },
+                relations: Relations {
+                    tenant: text(job.tenant),
+                    part_of: text(job.part_of),
+                    after: text(job.after),
+                    ..Relations::default()
+                },
+                ..JobMetadata::default()
+            },
+            queue,
+            policy,
+            is_enforced: enforced.is_some(),
+            is_isolated: job.isolated,
+            isolation: (job.isolation_ms > 0)
+                .then(|| Duration::from_millis(job.isolation_ms.into())),
+            is_exclusive: job.exclusive,
+            effects: Mutex::default(),
+            portable: None,
+        })
+    }
+
+    pub(super) fn key(&self) -> String {
+        self.queue.inner.keys.path(Dir::Claim, self.id.as_str())
+    }
+
+    pub(super) fn fence(&self) -> Fence {
+        Fence {
+            name: format!("{}/{}", self.queue.name(), self.id),
+            key: self.key(),
+            token: self.token,
+            session: self.queue.inner.session.id(),
         }
-        return chosen;
-    }
-    available.drain(..batch * limit);
-    available.truncate(limit);
-    available
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_uncontended_worker_chooses_the_first_jobs() {
-        assert_eq!(choose((0..9).collect(), 2, 1), [0, 1]);
-        assert_eq!(choose(vec![0], 60, 1), [0]);
     }
 
-    #[test]
-    fn a_single_job_comes_with_alternatives() {
-        let chosen = choose((0..9).collect(), 1, 1);
-        assert_eq!((chosen[0], chosen.len()), (0, ALTERNATIVES));
-        assert_eq!(choose(vec![0], 1, 1), [0]);
+    pub(super) fn stale(&self) -> Error {
+        Error::Stale {
+            fence: self.fence(),
+        }
     }
 
-    #[test]
-    fn a_contended_worker_still_chooses_a_batch() {
-        for spread in 1..=64 {
-            assert!((1..=2).contains(&choose(vec![0; 7], 2, spread).len()));
+    pub(super) fn time_limit(&self) -> Option<Duration> {
+        let limit = self.policy.time_limit_ms?;
+        Some(Duration::from_millis(limit.into()))
+    }
+
+    /// Starts the attempt of a suspect. Returns false if the claim is gone.
+    pub(super) async fn start(&self) -> Result<bool, Error> {
+        let session = self.queue.inner.session();
+        let request = v1::StartJobRequest {
+            queue: self.queue.name().to_owned(),
+            id: self.id.to_string(),
+            fencing_token: self.token.revision(),
+        };
+        let start = || session.client.start_job(&request);
+        match session.retry("start an isolated job", start).await {
+            Err(error) if is_refusal(&error, is_stale) => Ok(false),
+            started => started.map(|_| true),
+        }
+    }
+
+    /// Sends a call that ends the claim.
+    async fn send<T, F>(&self, call: &Call, request: impl Fn() -> F) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, ClientError>>,
+    {
+        match self.queue.send(call, request).await {
+            // An earlier attempt would have been replayed, and a late one finds the claim gone too.
+            Err(error) if is_refusal(&error, is_stale) => Err(self.stale()),
+            result => call.conclude(result),
+        }
+    }
+
+    /// Reports a failed attempt.
+    pub(super) async fn fail(&self, reason: &str, retry: Retry) -> Result<Failed, Error> {
+        if let Some(held) = &self.portable {
+            return Box::pin(self.fail_portable(held, reason, retry)).await;
+        }
+        let client = self.queue.inner.session.client();
+        let (request, call) = (self.fail_request(reason, retry), Call::new(true));
+        let fail = || client.fail_job(&request, &call.id);
+        let response = self.send(&call, fail).await?;
+        Ok(match response.dead {
+            true => Failed::Dead,
+            false if response.superseded => Failed::Superseded,
+            false => Failed::again_at(now_ms().saturating_add(response.retry_ms)),
+        })
+    }
+
+    /// Leaves to the server's current policy whatever the handle does not override.
+    fn fail_request(&self, reason: &str, retry: Retry) -> v1::FailJobRequest {
+        let overrides = &self.queue.overrides;
+        let (attempts, retry_ms) = match retry {
+            Retry::ByPolicy => {
+                let backoff = |_| self.policy.retry_ms(self.attempt, chance());
+                // To the server, a limit of 1 is a permanent failure, which would override the job's own limit.
+                let attempts = overrides.attempts.and(self.max_attempts);
+                (attempts.unwrap_or(0), overrides.backoff_ms.map(backoff))
+            }
+            Retry::After(delay) => (u32::MAX, Some(millis(delay))),
+            Retry::Never => (1, None),
+        };
+        v1::FailJobRequest {
+            queue: self.queue.name().to_owned(),
+            id: self.id.to_string(),
+            fencing_token: self.token.revision(),
+            // The server stores less than this, and would refuse a very long request.
+            reason: reason.chars().take(4096).collect(),
+            attempts,
+            retry_ms,
+            stack_trace: self.effects.lock().stack_trace.clone(),
+        }
+    }
+
+    /// Delays the job without counting the attempt.
+    pub(super) async fn postpone(&self, delay: Duration) -> Result<(), Error> {
+        self.queue.require_server("a postponement")?;
+        let client = self.queue.inner.session.client();
+        let (request, call) = (self.return_request(delay), Call::new(true));
+        let postpone = || client.return_job(&request, &call.id);
+        self.send(&call, postpone).await.map(drop)
+    }
+
+    fn return_request(&self, delay: Duration) -> v1::ReturnJobRequest {
+        v1::ReturnJobRequest {
+            queue: self.queue.name().to_owned(),
+            id: self.id.to_string(),
+            fencing_token: self.token.revision(),
+            delay_ms: millis(delay),
+        }
+    }
+
+    /// Releases the claim, retrying for as long as the session lives. While it keeps failing,
+    /// renewals pause, so that the claim expires with the session. Gives up at `lost`.
+    pub(super) async fn release(&self, lost: Lost) -> Result<(), Error> {
+        let inner = &self.queue.inner;
+        let client = inner.session.client();
+        let (request, id) = (self.return_request(Duration::ZERO), RequestId::random());
+        let release = || async {
+            if let Some(held) = &self.portable {
+                let request = held.release(&inner.keys);
+                return client.txn(Txn { request }).await.map(drop);
+            }
+            match client.return_job(&request, &id).await {
+                Err(error) if error.refusal().is_some_and(is_stale) => Ok(()),
+                returned => returned.map(drop),
+            }
+        };
+        let released = inner.session().settle_until(lost, &release).await;
+        self.queue.or_after_deadline(released, &release).await
+    }
+
+    /// Ends a claim whose worker cannot be told the result: fails the job for `reason` if there is one, and otherwise releases it.
+    pub(super) async fn give_up(&self, reason: Option<&str>) {
+        let (queue, job) = (self.queue.name(), &self.id);
+        if let Some(reason) = reason {
+            let failed = self.fail(reason, Retry::ByPolicy).await;
+            tracing::warn!(queue, %job, "{reason}: {failed:?}");
+            if matches!(failed, Ok(_) | Err(Error::Stale { .. })) {
+                return;
+            }
+        }
+        if let Err(error) = self.release(self.queue.inner.session().abandoned()).await {
+            tracing::debug!(queue, %job, "cannot release the job; it is requeued when its session ends: {error}");
         }
     }
 }

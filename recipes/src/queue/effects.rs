@@ -23,11 +23,6 @@ pub(super) struct Effects {
 }
 
 impl Effects {
-    /// Whether the acknowledgement has neither an output nor follow-ups.
-    pub(super) fn is_empty(&self) -> bool {
-        self.output.is_none() && self.follow_ups.is_empty()
-    }
-
     /// Whether the acknowledgement is small, and has no follow-up whose refusal would affect other jobs.
     pub(super) fn can_share_request(&self) -> bool {
         let output = self.output.as_ref().map_or(0, Bytes::len);

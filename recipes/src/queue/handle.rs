@@ -2,19 +2,20 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU16, AtomicUsize};
 use std::time::Duration;
 
-use baton_recipes_core::job_queue::policy::{DEFAULT_PRIORITY, Spread};
+use baton_client::Client;
+use baton_recipes_core::job_queue::policy::DEFAULT_PRIORITY;
 use baton_recipes_core::job_queue::{Keys, Policy};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 
-use super::id::JobId;
+use super::mode::Mode;
 use super::new_job::NewJob;
-use super::view::{self, QueueView};
-use crate::dedup::Lanes;
-use crate::resource::{Recipe, Resource, client_for, explain};
+use super::portable;
+use super::view::QueueView;
+use crate::name::check_segment;
+use crate::resource::{Recipe, Resource, explain};
 use crate::session::Shared;
 use crate::{Baton, Error, Name, Session, wall_clock};
 
@@ -67,25 +68,8 @@ pub(super) struct Inner {
     pub keys: Keys,
     /// The right to use the session's position in the wait queue of idle workers.
     pub turns: Arc<Semaphore>,
-    // Only the portable path uses the remaining fields.
-    pub lanes: Lanes,
-    /// The mod revision of the stored policy when it was last seen without a capacity, or -1 if it has one.
-    pub unbounded_policy: AtomicI64,
-    pub hints: ScanHints,
-    pub spread: Spread,
-    /// Held while promoting delayed jobs.
-    pub promoting: tokio::sync::Mutex<()>,
-}
-
-/// Estimates from the previous scan. A wrong one costs an extra request.
-#[derive(Debug)]
-pub(super) struct ScanHints {
-    /// Claims plus idle workers.
-    pub claims: AtomicUsize,
-    /// For each entry directory, the claimed jobs at its head plus idle workers.
-    pub skip: [AtomicUsize; 2],
-    /// The most urgent priority with an available job.
-    pub priority: AtomicU16,
+    pub mode: Mode,
+    pub portable: portable::State,
 }
 
 impl fmt::Debug for Queue {
@@ -102,9 +86,11 @@ impl Baton {
     /// # Errors
     /// [`Error::Invalid`] if the name is empty or contains a `/`.
     pub fn queue(&self, name: impl Into<String>) -> Result<Queue, Error> {
+        let name = name.into();
+        check_segment("queue name", &name)?;
         Ok(Queue {
             baton: self.clone(),
-            keys: Arc::new(view::keys_of(&name.into())?),
+            keys: Arc::new(Keys::new(&name).expect("the name was validated")),
             latest: Arc::default(),
             overrides: Arc::default(),
             middleware: None,
@@ -123,23 +109,16 @@ impl Queue {
 
     /// Returns a handle for inspecting and managing this queue.
     pub fn view(&self) -> QueueView {
-        QueueView {
-            client: client_for(self.baton.client(), self.resource()),
-            keys: Keys::clone(&self.keys),
-        }
-    }
-
-    fn resource(&self) -> Resource {
-        Resource::new(Recipe::Queue, self.name())
+        QueueView::new(&self.baton, Keys::clone(&self.keys))
     }
 
     /// Names the queue in an error.
     pub(super) fn explain(&self, error: Error) -> Error {
-        explain(error, self.baton.client(), &self.resource()).naming(self.name())
+        name_queue(error, self.baton.client(), self.name())
     }
 
-    /// Sets the maximum number of attempts, after which a job is [dead-lettered](Self::dead_jobs). The default is that of the
-    /// queue's policy, or no limit.
+    /// Sets the maximum number of attempts, after which a job is dead-lettered. The default is that of the
+    /// queue's [policy](crate::QueuePolicy::attempts).
     ///
     /// An attempt counts if it [fails](crate::Job::fail), or if its worker dies, loses its session or exceeds the
     /// [time limit](Self::time_limit). Releasing a job does not count.
@@ -150,7 +129,7 @@ impl Queue {
     }
 
     /// Sets the retry delay of a [failed](crate::Job::fail) job. It starts at `first` and doubles up to `longest`, with
-    /// jitter. The defaults are those of the queue's policy, or one second and ten minutes.
+    /// jitter. The defaults are those of the queue's [policy](crate::QueuePolicy::backoff).
     #[must_use]
     pub fn backoff(mut self, first: Duration, longest: Duration) -> Self {
         let overrides = Arc::make_mut(&mut self.overrides);
@@ -171,8 +150,8 @@ impl Queue {
         self
     }
 
-    /// Rejects a push with [`Error::Full`] if the queue would exceed this many jobs, claimed ones included. A lower capacity in
-    /// the queue's policy still applies. On etcd the check is not atomic, so concurrent pushes can exceed the capacity.
+    /// Rejects a push with [`Error::Full`] if the queue would exceed this many directly pushed jobs, claimed ones included.
+    /// A lower capacity in the queue's policy still applies. On etcd the check is not atomic, so concurrent pushes can exceed the capacity.
     #[must_use]
     pub fn capacity(mut self, most: u64) -> Self {
         Arc::make_mut(&mut self.overrides).capacity = Some(most);
@@ -200,20 +179,35 @@ impl Queue {
 
     /// Returns the queue in the current session.
     pub(super) async fn bind(&self) -> Result<SessionQueue, Error> {
-        Ok(self.in_session(self.baton.call_session().await?))
+        self.in_session(self.baton.call_session().await?).await
     }
 
-    pub(super) fn in_session(&self, session: Session) -> SessionQueue {
-        let mut latest = self.latest.lock();
-        latest.take_if(|it| it.session.id() != session.id());
-        let inner = latest.get_or_insert_with(|| Arc::new(Inner::new(session, &self.keys)));
-        SessionQueue {
-            inner: inner.clone(),
+    /// Cancel safe.
+    pub(super) async fn in_session(&self, session: Session) -> Result<SessionQueue, Error> {
+        let current = self.latest.lock().clone();
+        let inner = match current.filter(|it| it.session.id() == session.id()) {
+            Some(inner) => inner,
+            None => {
+                let (shared, ask) = (session.shared(), || Mode::of(session.client()));
+                let mode = Box::pin(shared.retry("read the capabilities", ask)).await?;
+                let mut latest = self.latest.lock();
+                latest.take_if(|it| it.session.id() != session.id());
+                let new = || Arc::new(Inner::new(session, &self.keys, mode));
+                latest.get_or_insert_with(new).clone()
+            }
+        };
+        Ok(SessionQueue {
+            inner,
             overrides: self.overrides.clone(),
             middleware: self.middleware.clone(),
             worker: None,
-        }
+        })
     }
+}
+
+/// Names the queue in an error of `client`.
+pub(super) fn name_queue(error: Error, client: &Client, queue: &str) -> Error {
+    explain(error, client, &Resource::new(Recipe::Queue, queue)).naming(queue)
 }
 
 fn intercept(middleware: Option<&PushMiddleware>, queue: &str, job: NewJob) -> NewJob {
@@ -233,40 +227,35 @@ impl SessionQueue {
         intercept(self.middleware.as_ref(), queue, job)
     }
 
-    /// Combines the stored policy with this handle's overrides.
+    /// Combines the stored policy with this handle's overrides and the defaults.
     pub(super) fn effective(&self, stored: Policy) -> Policy {
-        stored.with_overrides(*self.overrides)
+        stored.with_overrides(*self.overrides).with_defaults()
+    }
+
+    /// Names the queue in an error.
+    pub(super) fn explain(&self, error: Error) -> Error {
+        name_queue(error, self.inner.session.client(), self.name())
+    }
+
+    /// Fails unless the server runs the queue, which `feature` needs.
+    pub(super) fn require_server(&self, feature: &str) -> Result<(), Error> {
+        self.inner.mode.require_server(self.name(), feature)
     }
 }
 
 impl Inner {
-    fn new(session: Session, keys: &Keys) -> Self {
+    fn new(session: Session, keys: &Keys, mode: Mode) -> Self {
         Self {
             turns: session.shared().turns(&Name::from(keys.line())),
             session,
             keys: keys.clone(),
-            unbounded_policy: AtomicI64::new(0),
-            lanes: Lanes::default(),
-            hints: ScanHints {
-                claims: AtomicUsize::new(0),
-                skip: Default::default(),
-                priority: AtomicU16::new(DEFAULT_PRIORITY),
-            },
-            spread: Spread::default(),
-            promoting: tokio::sync::Mutex::default(),
+            mode,
+            portable: portable::State::default(),
         }
     }
 
     pub(super) fn session(&self) -> &Shared {
         self.session.shared()
-    }
-
-    pub(super) fn job_id(&self, key: &[u8]) -> Result<JobId, Error> {
-        view::job_id(&self.keys, key)
-    }
-
-    pub(super) fn foreign_key(&self, key: &[u8]) -> Error {
-        view::foreign_key(&self.keys, key)
     }
 }
 

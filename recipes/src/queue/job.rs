@@ -14,12 +14,13 @@ use bytes::Bytes;
 use serde::Deserialize;
 use tokio::sync::watch;
 
+use super::batch::BatchOutcome;
+use super::claim::{Claim, Failed, Retry};
 use super::effects::inherit_trace;
-use super::finish::{Claim, Failed, Retry};
 use super::id::JobId;
 use super::monitor::Monitor;
 use super::new_job::NewJob;
-use super::rpc::{is_stale, unsupported};
+use super::rpc::is_stale;
 use crate::name::check_segment;
 use crate::session::{Holder, Period, Running};
 use crate::task::run_detached;
@@ -42,7 +43,7 @@ pub struct Job {
     /// Built on first use, like `monitor`, because most jobs need neither.
     fence: OnceLock<Box<Fence>>,
     monitor: OnceLock<Monitor>,
-    pub(super) progress: OnceLock<watch::Sender<v1::JobProgress>>,
+    progress: OnceLock<watch::Sender<v1::JobProgress>>,
     /// Whether an outcome has been reported, so that nothing is left to release.
     is_settled: AtomicBool,
     /// `None` in a worker, whose tasks are running work already.
@@ -115,18 +116,28 @@ impl Job {
         &self.claim.payload
     }
 
-    /// Parses the payload as JSON.
+    /// Decodes the payload as UTF-8, without a leading byte order mark.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the payload is not a `T`.
+    /// [`Error::Invalid`] if the payload is not valid UTF-8.
+    pub fn text(&self) -> Result<&str, Error> {
+        let text = str::from_utf8(self.payload()).map_err(|error| self.undecodable(&error))?;
+        Ok(text.strip_prefix('\u{feff}').unwrap_or(text))
+    }
+
+    /// Parses the payload's [text](Self::text) as JSON.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the payload is not valid UTF-8, or not a `T`.
     pub fn json<'a, T: Deserialize<'a>>(&'a self) -> Result<T, Error> {
-        let invalid = |error| {
-            Error::Invalid(format!(
-                "cannot decode the payload of job {}: {error}",
-                self.id()
-            ))
-        };
-        serde_json::from_slice(self.payload()).map_err(invalid)
+        serde_json::from_str(self.text()?).map_err(|error| self.undecodable(&error))
+    }
+
+    fn undecodable(&self, error: &dyn fmt::Display) -> Error {
+        let (id, queue) = (self.id(), self.queue());
+        Error::Invalid(format!(
+            "cannot decode the payload of job {id} of queue {queue:?}: {error}"
+        ))
     }
 
     /// The name of the job's queue.
@@ -140,9 +151,9 @@ impl Job {
     }
 
     /// The maximum number of attempts: the job's own, or else that of the handle or of the queue's policy.
+    /// `None` means unlimited.
     pub fn max_attempts(&self) -> Option<u32> {
-        let own = self.claim.metadata.options.max_attempts();
-        own.or(self.claim.policy.attempts)
+        self.claim.max_attempts
     }
 
     /// When the job was pushed. See [`JobId::enqueued`]. For the job of a schedule, this is the time of its tick, however late
@@ -195,6 +206,11 @@ impl Job {
     /// The set that the job runs [after](crate::NewJob::after), if any.
     pub fn after(&self) -> Option<&str> {
         self.claim.metadata.relations.after.as_deref()
+    }
+
+    /// For a job that has waited for a set, the state of the parts at the end of the wait.
+    pub fn batch(&self) -> Option<BatchOutcome> {
+        self.claim.batch
     }
 
     /// Whether the claim is still guaranteed, judging by the local clock and past renewals. Sends no request.
@@ -258,10 +274,12 @@ impl Job {
     /// [`Error::Lost`] if the job is already lost.
     pub fn heartbeat(&self) -> Result<(), Error> {
         if let Some(reason) = self.loss() {
-            return Err(Error::lost(reason));
+            return Err(Error::lost(reason).naming(self.queue()));
         }
         match self.monitor.get().and_then(Monitor::timer) {
-            Some(timer) if !timer.restart() => Err(Error::lost(LossReason::TimeLimit)),
+            Some(timer) if !timer.restart() => {
+                Err(Error::lost(LossReason::TimeLimit).naming(self.queue()))
+            }
             _ => Ok(()),
         }
     }
@@ -274,9 +292,7 @@ impl Job {
     /// namespace.
     pub fn set_output(&self, output: impl AsRef<[u8]>) -> Result<(), Error> {
         let output = output.as_ref();
-        if self.claim.is_portable() {
-            return Err(unsupported("a job's output"));
-        }
+        self.claim.queue.require_server("a job's output")?;
         if output.len() > OUTPUT_BYTES_MAX {
             return Err(Error::Invalid(format!(
                 "the job's output has {} bytes, but may have at most {OUTPUT_BYTES_MAX}: store it elsewhere, and output a reference",
@@ -293,9 +309,8 @@ impl Job {
     /// The [push middleware](crate::Queue::on_push) of the claiming handle applies. The follow-up inherits the headers
     /// `traceparent`, `tracestate` and `baggage` unless it has its own.
     ///
-    /// A [`Worker`](crate::Worker) pushes its follow-ups even into a full queue, and the cluster
-    /// then withholds this queue's jobs until the full one has room. [`ack`](Self::ack) fails
-    /// instead. After any other refusal, such as by a quota, a worker fails the attempt.
+    /// No capacity or quota refuses a follow-up. While its queue is full, the cluster
+    /// [holds back](crate::QueueStatus::held_back_by) this tenant's jobs in this queue instead.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the follow-up is invalid, or beyond 1000 follow-ups or 1 MiB in total.
@@ -305,9 +320,7 @@ impl Job {
     }
 
     pub(super) fn then_push_all(&self, queue: &str, jobs: Vec<NewJob>) -> Result<(), Error> {
-        if self.claim.is_portable() {
-            return Err(unsupported("follow-ups"));
-        }
+        self.claim.queue.require_server("follow-ups")?;
         check_segment("queue name", queue)?;
         let prepare = |job| inherit_trace(self.claim.queue.intercept(queue, job), self.headers());
         let jobs: Vec<_> = jobs.into_iter().map(prepare).collect();
@@ -339,7 +352,7 @@ impl Job {
     }
 
     /// Reports a failure. The job is retried after a [backoff](crate::Queue::backoff), or
-    /// [dead-lettered](crate::Queue::dead_jobs) after its last [attempt](crate::Queue::attempts).
+    /// dead-lettered after its last [attempt](crate::Queue::attempts).
     ///
     /// # Errors
     /// The same as [`ack`](Self::ack).
@@ -358,7 +371,7 @@ impl Job {
         failed.await.map(drop)
     }
 
-    /// Reports a permanent failure, which [dead-letters](crate::Queue::dead_jobs) the job.
+    /// Reports a permanent failure, which dead-letters the job.
     ///
     /// # Errors
     /// The same as [`ack`](Self::ack).
@@ -400,7 +413,7 @@ impl Job {
         if !matches!(result, Ok(_) | Err(Error::Stale { .. })) {
             self.unsettle();
         }
-        result
+        result.map_err(|error| self.claim.queue.explain(error))
     }
 
     pub(super) async fn report_release(&self) -> Result<(), Error> {
@@ -464,8 +477,8 @@ impl Drop for Job {
 /// Writes the latest progress until the job is dropped or its claim is gone.
 async fn write_progress(claim: Arc<Claim>, mut latest: watch::Receiver<v1::JobProgress>) {
     let (queue, job, session) = (claim.queue.name(), &claim.id, claim.queue.inner.session());
-    if claim.is_portable() {
-        return tracing::warn!(queue, %job, "{}", unsupported("progress reports"));
+    if let Err(error) = claim.queue.require_server("progress reports") {
+        return tracing::warn!(queue, %job, "{error}");
     }
     // The last value of a job that has ended is not written.
     while latest.changed().await.is_ok() && latest.has_changed().is_ok() {

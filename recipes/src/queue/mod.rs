@@ -1,43 +1,38 @@
 //! The job queue. [`baton_recipes_core::job_queue`] defines its keys and rules.
 //!
-//! Each operation takes one of two paths over the same keys. The *server path* (`rpc`) calls the job RPCs of `baton.v1`. The
-//! *portable path* works on any etcd v3 server: it scans for available jobs (`scan`), claims them with guarded transactions
-//! (`claim`), and deduplicates retries with lanes.
+//! On Baton, every call uses the job RPCs of `baton.v1` (`rpc`). On etcd and in a namespace, the
+//! `portable` queue runs transactions on the same keys. `mode` makes that choice.
 
 mod ack;
 mod ack_coalescing;
 mod batch;
 mod claim;
-mod dead_letter;
 mod effects;
-mod finish;
 mod finite;
 mod handle;
 mod id;
-mod inspect;
 mod job;
 mod manage;
+mod mode;
 mod monitor;
 mod new_job;
 mod pop;
+mod portable;
 mod push;
 mod push_coalescing;
 mod rpc;
-mod scan;
 mod time_limit;
 mod view;
 mod worker;
 
-pub use batch::PushedBatch;
-pub use dead_letter::DeadJob;
-pub use finish::Failed;
+pub use batch::{BatchOutcome, PushedBatch};
+pub use claim::Failed;
 pub use handle::Queue;
 pub use id::JobId;
-pub use inspect::{ClaimInfo, QueueCounts, QueueInfo, Waiting};
 pub use job::Job;
 pub use manage::{
-    BulkChange, JobFailure, JobInfo, JobPage, JobProgress, JobQuery, JobReference, JobSetInfo,
-    JobState, QueuePolicy, QueueStatus, TenantInfo, WaitError,
+    BulkChange, ClaimInfo, JobFailure, JobInfo, JobPage, JobProgress, JobQuery, JobReference,
+    JobSetInfo, JobState, QueueCounts, QueuePolicy, QueueStatus, TenantInfo, WaitError,
 };
 pub use new_job::{NewJob, OnDuplicate};
 pub use push::Pushed;

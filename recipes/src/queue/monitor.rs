@@ -8,7 +8,7 @@ use baton_client::{Get, Watch};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::finish::Claim;
+use super::claim::Claim;
 use super::time_limit::{Timer, WATCH_AFTER};
 use crate::response::revision;
 use crate::retry::Backoff;

@@ -35,7 +35,7 @@ pub enum OnDuplicate {
 /// [is unimplemented](baton_client::Refusal::is_unimplemented).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
-pub struct NewJob(pub(super) job_queue::NewJob);
+pub struct NewJob(pub(super) job_queue::NewJob, pub(super) bool);
 
 impl<P: AsRef<[u8]>> From<P> for NewJob {
     fn from(payload: P) -> Self {
@@ -47,7 +47,7 @@ impl NewJob {
     /// Returns a job with this payload.
     pub fn new(payload: impl AsRef<[u8]>) -> Self {
         let payload = Bytes::copy_from_slice(payload.as_ref());
-        Self(job_queue::NewJob::new(payload))
+        Self(job_queue::NewJob::new(payload), false)
     }
 
     /// Returns a job whose payload is `value` as JSON.
@@ -84,7 +84,8 @@ impl NewJob {
         self
     }
 
-    /// Sets the deduplication key. The job is not pushed while the queue has another job with this key.
+    /// Sets the deduplication key. The job is not pushed while the queue has another job with this key,
+    /// nor for the policy's [`unique_for`](crate::QueuePolicy::unique_for) after its acknowledgement.
     pub fn key(mut self, key: impl Into<String>) -> Self {
         self.0.metadata.key = Some(key.into());
         self
@@ -110,7 +111,7 @@ impl NewJob {
     }
 
     /// Adds the job to a set in its queue, which another job can [wait for](Self::after). The job
-    /// is an unfinished part until it is acknowledged, cancelled or discarded.
+    /// is an unfinished part until it is acknowledged, or cancelled or discarded by ID.
     pub fn part_of(mut self, set: impl Into<String>) -> Self {
         self.0.metadata.relations.part_of = Some(set.into());
         self
@@ -124,6 +125,14 @@ impl NewJob {
     #[doc(alias = "fan_in")]
     pub fn after(mut self, set: impl Into<String>) -> Self {
         self.0.metadata.relations.after = Some(set.into());
+        self
+    }
+
+    /// Lets a job that [waits for a set](Self::after), or for the parts of its
+    /// [batch](crate::Queue::push_batch), start once every part has finished or is dead.
+    /// [`Job::batch`](crate::Job::batch) has the counts.
+    pub fn allow_dead_parts(mut self) -> Self {
+        self.1 = true;
         self
     }
 
@@ -152,13 +161,13 @@ impl NewJob {
         self
     }
 
-    /// Names an option of the job that the portable path lacks, if it has one.
+    /// Names an option of the job that the portable queue lacks, if it has one.
     pub(super) fn server_option(&self) -> Option<&'static str> {
         let (options, relations) = (&self.0.metadata.options, &self.0.metadata.relations);
         let used = [
             (relations.tenant.is_some(), "tenants"),
             (
-                relations.part_of.is_some() || relations.after.is_some(),
+                relations.part_of.is_some() || relations.after.is_some() || self.1,
                 "batches or sets of jobs",
             ),
             (!options.headers.is_empty(), "job headers"),
@@ -221,6 +230,7 @@ impl NewJob {
             part_of: job.metadata.relations.part_of.clone().unwrap_or_default(),
             after: job.metadata.relations.after.clone().unwrap_or_default(),
             allow_empty_set: job.allows_empty_set,
+            allow_dead_parts: self.1,
         }
     }
 

@@ -1,17 +1,15 @@
-//! Claiming jobs: the public calls, the choice between the two paths, and waiting on the server path.
+//! Claiming jobs: the public calls, and waiting on the server.
 
 use std::future::pending;
-use std::time::Duration;
 
-use baton_client::{Get, v1};
-use baton_recipes_core::job_queue::Dir;
+use baton_client::v1;
 use baton_recipes_core::job_queue::policy::BATCH_MAX;
 use tokio::sync::oneshot;
 
-use super::finish::Claim;
+use super::claim::Claim;
 use super::handle::{Queue, SessionQueue, malformed};
 use super::job::Job;
-use crate::resource::{Recipe, Resource, explain};
+use super::mode::Mode;
 use crate::retry::Backoff;
 use crate::session::{Cleanup, Shared};
 use crate::task::run_detached;
@@ -37,10 +35,7 @@ impl Queue {
     /// # Errors
     /// The same as [`pop`](Self::pop).
     pub async fn pop_many(&self, most: usize) -> Result<Vec<Job>, Error> {
-        let pop = |session| {
-            let queue = self.in_session(session);
-            async move { queue.pop_many(most).await }
-        };
+        let pop = |session| async move { self.in_session(session).await?.pop_many(most).await };
         let jobs = Box::pin(self.baton.rejoin(pop)).await;
         jobs.map_err(|error| self.explain(error))
     }
@@ -58,7 +53,8 @@ impl Queue {
     /// # Errors
     /// The same as [`pop`](Self::pop).
     pub async fn try_pop_many(&self, most: usize) -> Result<Vec<Job>, Error> {
-        self.bind().await?.try_pop_many(most).await
+        let queue = self.bind().await.map_err(|error| self.explain(error))?;
+        queue.try_pop_many(most).await
     }
 }
 
@@ -95,28 +91,21 @@ impl SessionQueue {
         };
         // Boxed, because a worker's futures would exceed the compiler's recursion limit.
         let jobs = session.acquire(false, Box::pin(claims)).await;
-        let queue = || Resource::new(Recipe::Queue, self.name());
-        jobs.map_err(|error| explain(error, &session.client, &queue()))
+        jobs.map_err(|error| self.explain(error))
     }
 
     async fn wait_for_jobs(&self, limit: usize) -> Result<Vec<Job>, Error> {
-        if !self.inner.session().has_baton_api().await? {
-            // Boxed, like the other portable calls, to keep the futures of the server path small.
+        if self.inner.mode == Mode::Portable {
             return Box::pin(self.pop_portable(limit)).await;
         }
         let (cancel, cancelled) = oneshot::channel();
         let _cancel = CancelOnDrop(self.inner.session(), Some(cancel));
         let queue = self.clone();
-        let waiting = async move { queue.wait_on_server(limit, cancelled).await };
-        tokio::select! {
-            biased;
-            jobs = run_detached(waiting) => jobs,
-            error = self.foreign_key_while_idle() => Err(error),
-        }
+        run_detached(async move { queue.wait_on_server(limit, cancelled).await }).await
     }
 
     async fn claim_available(&self, limit: usize) -> Result<Vec<Job>, Error> {
-        if !self.inner.session().has_baton_api().await? {
+        if self.inner.mode == Mode::Portable {
             return Box::pin(self.try_pop_portable(limit)).await;
         }
         let (queue, cleanup) = (self.clone(), self.inner.session().cleanup());
@@ -127,18 +116,6 @@ impl SessionQueue {
             Ok::<_, Error>((jobs, cleanup))
         };
         Ok(run_detached(claiming).await?.0)
-    }
-
-    /// Resolves if the queue has no job for a while, but has a key that was probably meant as one. The server skips such keys.
-    async fn foreign_key_while_idle(&self) -> Error {
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        let (inner, request) = (&self.inner, self.inner.keys.first(Dir::Job, 1));
-        let first = Box::pin(inner.session.client().get(Get { request }.keys_only())).await;
-        let first = first.ok().and_then(|mut found| found.kvs.pop());
-        match first.map(|entry| inner.job_id(&entry.key)) {
-            Some(Err(error)) => error,
-            _ => pending().await,
-        }
     }
 
     /// Waits for jobs until the caller cancels. A session has one position in the wait queue, so its callers take turns.

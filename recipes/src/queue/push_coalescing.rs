@@ -6,6 +6,7 @@ use baton_client::{Code, Refusal};
 use parking_lot::Mutex;
 
 use super::handle::{BYTES_MAX, Queue, SessionQueue};
+use super::mode::Mode;
 use super::new_job::NewJob;
 use super::push::Pushed;
 use super::rpc::is_refusal;
@@ -33,8 +34,7 @@ impl BatchedPush {
     pub(super) fn new(queue: &Queue, jobs: &[NewJob], previous: Option<&Self>) -> Option<Self> {
         let [job] = jobs else { return None };
         let (group, capacity) = (&job.0.metadata.group, queue.overrides.capacity);
-        // The server cannot enforce a capacity of 0.
-        if group.is_none() || capacity == Some(0) || job.size(queue.name()) > BYTES_MAX / JOBS_MAX {
+        if group.is_none() || job.size(queue.name()) > BYTES_MAX / JOBS_MAX {
             return None;
         }
         if let Some(Self { batch, .. }) = previous {
@@ -77,7 +77,7 @@ impl BatchedPush {
 
 /// Returns `None` if no job was pushed, for a reason that may not apply to each job alone.
 async fn send(queue: &SessionQueue, jobs: &[NewJob]) -> Option<Result<Vec<Pushed>, Error>> {
-    if !queue.inner.session().has_baton_api().await.ok()? {
+    if queue.inner.mode == Mode::Portable {
         return None;
     }
     let may_be_one_job = |it: &Refusal| {
@@ -86,7 +86,7 @@ async fn send(queue: &SessionQueue, jobs: &[NewJob]) -> Option<Result<Vec<Pushed
             Code::InvalidArgument | Code::ResourceExhausted | Code::PermissionDenied
         )
     };
-    match queue.push_on_server(jobs).await {
+    match queue.push_on_server(jobs, 0, true).await {
         Err(Error::Full { .. }) => None,
         Err(error) if is_refusal(&error, may_be_one_job) => None,
         result => Some(result),

@@ -1,10 +1,10 @@
-//! The server path: the job RPCs of `baton.v1`, in which the server chooses the jobs, so that claims never conflict.
+//! The job RPCs of `baton.v1`, in which the server chooses the jobs, so that claims never conflict.
 //!
 //! Each call has a request ID, which makes its retries idempotent.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use baton_client::{Client, Code, Error as ClientError, Outcome, Refusal, RequestId, v1};
+use baton_client::{Client, Code, Error as ClientError, Outcome, Reason, Refusal, RequestId, v1};
 
 use super::handle::{Phase, SessionQueue};
 use crate::retry::{Backoff, is_transient};
@@ -48,24 +48,7 @@ pub(super) fn is_stale(refusal: &Refusal) -> bool {
 
 /// Whether a push was refused because its queue is at its capacity.
 pub(super) fn is_full(refusal: &Refusal) -> bool {
-    refusal.reason == "QUEUE_FULL"
-}
-
-/// Returns the error for a `feature` that the portable path lacks.
-pub(super) fn unsupported(feature: &str) -> Error {
-    let message = format!(
-        "cannot use {feature} on etcd, through its gRPC proxy or in a namespace: connect to Baton \
-         directly, without a namespace"
-    );
-    ClientError::Refused(Refusal::new(Code::Unimplemented, message)).into()
-}
-
-/// Fails unless `client` takes the server path, which `feature` needs.
-pub(super) async fn require_baton(client: &Client, feature: &str) -> Result<(), Error> {
-    match client.is_baton().await? {
-        true => Ok(()),
-        false => Err(unsupported(feature)),
-    }
+    refusal.has_reason(Reason::QueueFull)
 }
 
 fn unknown(error: &Error) -> Error {
@@ -89,7 +72,8 @@ impl SessionQueue {
     where
         F: Future<Output = Result<T, ClientError>>,
     {
-        let is_unconfirmed = matches!(&result, Err(Error::Lost { reason, .. }) if reason.is_unconfirmed());
+        let is_unconfirmed =
+            matches!(&result, Err(Error::Lost { reason, .. }) if reason.is_unconfirmed());
         let Some(phase) = self.worker.as_ref().filter(|_| is_unconfirmed) else {
             return result;
         };

@@ -10,7 +10,7 @@ use futures_util::future::join;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use super::finish::Claim;
+use super::claim::Claim;
 use crate::response::revision;
 use crate::retry::Backoff;
 

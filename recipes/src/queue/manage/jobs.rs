@@ -6,14 +6,12 @@ use std::time::{Duration, SystemTime};
 
 use baton_client::Code;
 use baton_client::v1::{self as pb, job::Content, job_output};
-use baton_recipes_core::job_queue::{Dir, Keys, manage};
 use bytes::Bytes;
 
 use crate::queue::handle::malformed;
-use crate::queue::rpc::{is_refusal, require_baton};
-use crate::queue::view::job_id;
-use crate::queue::{ClaimInfo, JobId, QueueView};
-use crate::wall_clock::{limit_ms, now_ms, system_time};
+use crate::queue::rpc::is_refusal;
+use crate::queue::{BatchOutcome, JobId, Queue, QueueView};
+use crate::wall_clock::system_time;
 use crate::{Error, SessionId, Token};
 
 /// The state of a job.
@@ -117,9 +115,26 @@ pub struct JobInfo {
     pub part_of: Option<String>,
     /// The set that the job runs [after](crate::NewJob::after).
     pub after: Option<String>,
+    /// The parts of the set in `after`: their current state while the job waits, and afterwards their state
+    /// at the end of the wait.
+    pub batch: Option<BatchOutcome>,
     /// Whether the job is dead, and a newer job with its key has been pushed. Such a job is revived
-    /// only by a call that names no other job.
+    /// only by [`Queue::force_revive`].
     pub is_superseded: bool,
+}
+
+/// A worker's claim on a job.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ClaimInfo {
+    /// The job.
+    pub job: JobId,
+    /// The worker's session.
+    pub session: SessionId,
+    /// The claim's fencing token.
+    pub token: Token,
+    /// The session's label; empty if it has none.
+    pub label: String,
 }
 
 /// The progress of a running job.
@@ -159,11 +174,17 @@ pub struct JobReference {
 }
 
 impl JobInfo {
-    pub(super) fn from_proto(keys: &Keys, info: pb::JobInfo) -> Result<Self, Error> {
+    pub(super) fn from_proto(info: pb::JobInfo) -> Result<Self, Error> {
         let mut states = JobState::ALL.iter().copied();
         let state = states.find(|state| state.to_proto() == info.state());
         let job = info.job.unwrap_or_default();
-        let id = job_id(keys, &keys.key(Dir::Job, &job.id))?;
+        let invalid = || {
+            malformed(&format!(
+                "the key of job {:?} is not valid: delete it",
+                job.id
+            ))
+        };
+        let id = JobId::parse(&job.id).ok_or_else(invalid)?;
         let time = |ms: u64| (ms > 0).then(|| system_time(Duration::from_millis(ms)));
         let text = |text: String| Some(text).filter(|text| !text.is_empty());
         let failures = info.failures.into_iter().map(|failure| JobFailure {
@@ -194,6 +215,7 @@ impl JobInfo {
             tenant: text(job.tenant),
             part_of: text(job.part_of),
             after: text(job.after),
+            batch: job.batch.map(BatchOutcome::from_proto),
             is_superseded: job.superseded,
             due: time(info.due_ms),
             died: time(info.died_ms),
@@ -261,16 +283,17 @@ impl JobQuery {
         self
     }
 
-    /// Selects only the jobs of this tenant. As with [`error`](Self::error), a page can be empty.
+    /// Selects only the jobs of this tenant, whose name must not be empty. As with
+    /// [`error`](Self::error), a page can be empty.
     pub fn tenant(mut self, tenant: impl Into<String>) -> Self {
-        self.0.tenant = tenant.into();
+        self.0.tenant = Some(tenant.into());
         self
     }
 
     /// Selects only the parts of this set, and the jobs that wait or have waited for it. As with
     /// [`error`](Self::error), a page can be empty.
     pub fn set(mut self, set: impl Into<String>) -> Self {
-        self.0.set = set.into();
+        self.0.set = Some(set.into());
         self
     }
 
@@ -295,11 +318,14 @@ impl QueueView {
     /// Lists one page of the jobs in a state. A job that stays in that state appears on exactly one page.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the cursor belongs to another listing, or a read failed.
+    /// The cursor belongs to another listing, a filter is empty, or a read failed.
     pub async fn jobs(&self, query: JobQuery) -> Result<JobPage, Error> {
-        let page = manage::jobs(&self.reader(), &self.keys, &query.0, now_ms()).await?;
-        let jobs = page.jobs.into_iter();
-        let jobs = jobs.map(|job| JobInfo::from_proto(&self.keys, job));
+        let request = pb::ListJobsRequest {
+            queue: self.name(),
+            ..query.0
+        };
+        let page = self.list_jobs(request).await?;
+        let jobs = page.jobs.into_iter().map(JobInfo::from_proto);
         Ok(JobPage {
             jobs: jobs.collect::<Result<_, _>>()?,
             next: Some(page.next).filter(|next| !next.is_empty()),
@@ -312,25 +338,27 @@ impl QueueView {
     /// # Errors
     /// A read failed.
     pub async fn job(&self, id: &JobId) -> Result<Option<JobInfo>, Error> {
-        // The server has an index of the blocked and delayed jobs, which the portable path must scan.
-        if self.client.is_baton().await? {
-            return match Box::pin(self.poll_job(id, Duration::ZERO)).await {
-                Err(error) if is_refusal(&error, |it| it.code == Code::NotFound) => Ok(None),
-                found => found.map(Some),
-            };
+        let (queue, id) = (self.name(), id.to_string());
+        match self.get_job(pb::GetJobRequest { queue, id }).await {
+            Err(error) if is_refusal(&error, |it| it.code == Code::NotFound) => Ok(None),
+            found => JobInfo::from_proto(found?).map(Some),
         }
-        let job = manage::job(&self.reader(), &self.keys, id.as_str(), now_ms()).await?;
-        job.map(|job| JobInfo::from_proto(&self.keys, job))
-            .transpose()
     }
+}
 
-    pub(super) async fn poll_job(&self, id: &JobId, wait: Duration) -> Result<JobInfo, Error> {
-        require_baton(&self.client, "waiting for a job").await?;
-        let request = pb::WaitForJobRequest {
-            queue: self.keys.name().to_owned(),
-            id: id.to_string(),
-            wait_ms: limit_ms(wait),
-        };
-        JobInfo::from_proto(&self.keys, self.client.wait_for_job(&request).await?)
+impl Queue {
+    /// Returns the first available job, ignoring the turns of tenants, without claiming it.
+    ///
+    /// # Errors
+    /// A read failed.
+    pub async fn peek(&self) -> Result<Option<JobInfo>, Error> {
+        let (view, mut query) = (self.view(), JobQuery::new(JobState::Available).limit(1));
+        loop {
+            let mut page = view.jobs(query.clone()).await?;
+            match page.next {
+                Some(next) if page.jobs.is_empty() => query = query.after(next),
+                _ => return Ok(page.jobs.pop()),
+            }
+        }
     }
 }

@@ -1,14 +1,16 @@
-//! Queue management: executes the operations of [`baton_recipes_core::job_queue::manage`] through etcd's API.
+//! Queue management and inspection.
 
+mod calls;
 mod change;
 mod jobs;
 mod policy;
-mod remote;
 mod status;
 mod wait;
 
 pub use change::BulkChange;
-pub use jobs::{JobFailure, JobInfo, JobPage, JobProgress, JobQuery, JobReference, JobState};
+pub use jobs::{
+    ClaimInfo, JobFailure, JobInfo, JobPage, JobProgress, JobQuery, JobReference, JobState,
+};
 pub use policy::QueuePolicy;
-pub use status::{JobSetInfo, QueueStatus, TenantInfo};
+pub use status::{JobSetInfo, QueueCounts, QueueStatus, TenantInfo};
 pub use wait::WaitError;

@@ -1,13 +1,39 @@
 //! The status of queues, and pausing.
 
-use baton_client::Client;
 use baton_client::v1 as pb;
-use baton_recipes_core::job_queue::manage::{self, Names};
 
 use super::policy::QueuePolicy;
-use super::remote::Remote;
-use crate::Error;
-use crate::queue::{JobId, QueueCounts, QueueView};
+use crate::queue::mode::Mode;
+use crate::queue::{JobId, Queue, QueueView, portable};
+use crate::{Baton, Error};
+
+/// The number of jobs in each state.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QueueCounts {
+    /// Available to workers.
+    #[doc(alias = "available")]
+    pub free: u64,
+    /// Claimed by workers.
+    #[doc(alias = "claimed")]
+    pub taken: u64,
+    /// Pushed with a delay, in retry backoff, or waiting for isolation or for a predecessor.
+    pub delayed: u64,
+    /// Blocked by an earlier job of their group, or by the parts of a set.
+    #[doc(alias = "blocked")]
+    pub behind: u64,
+    /// Dead-lettered. These do not count towards the queue's length.
+    pub dead: u64,
+    /// Acknowledged and [retained](crate::QueuePolicy::completed_retention). These do not count
+    /// towards the queue's length.
+    pub completed: u64,
+}
+
+impl QueueCounts {
+    pub(in crate::queue) fn unfinished(self) -> u64 {
+        self.free + self.taken + self.delayed + self.behind
+    }
+}
 
 /// A queue's job counts and settings at one revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,7 +53,8 @@ pub struct QueueStatus {
     pub tenants: Vec<TenantInfo>,
     /// Up to ten sets that a job waits for: first those with the most dead parts, then the largest.
     pub sets: Vec<JobSetInfo>,
-    /// A queue that this queue's follow-ups have overfilled. No job is delivered until it has room.
+    /// A queue that this queue's follow-ups have filled beyond its capacity or quota. The tenants
+    /// whose follow-ups wait there get only a trickle of claims from this queue.
     pub held_back_by: Option<String>,
 }
 
@@ -51,14 +78,20 @@ pub struct JobSetInfo {
     pub name: String,
     /// The number of unfinished parts, including dead ones.
     pub parts: u64,
-    /// The number of dead parts. They block the set until they are revived or discarded.
+    /// The number of dead parts. Unless the waiting job
+    /// [allows them](crate::NewJob::allow_dead_parts), they block it until they are revived, or
+    /// discarded by ID.
     pub dead: u64,
+    /// The number of parts that were pushed.
+    pub total: u64,
+    /// The number of parts that were acknowledged, or cancelled or discarded by ID.
+    pub finished: u64,
     /// A job that waits for the set.
     pub waiting_job: JobId,
 }
 
 impl QueueStatus {
-    fn from_proto(info: pb::QueueInfo) -> Self {
+    pub(in crate::queue) fn from_proto(info: pb::QueueInfo) -> Self {
         let stats = info.stats.unwrap_or_default();
         let tenants = info.tenants.into_iter().map(|it| TenantInfo {
             tenant: it.tenant,
@@ -70,14 +103,23 @@ impl QueueStatus {
                 name: it.name,
                 parts: it.parts,
                 dead: it.dead,
+                total: it.total,
+                finished: it.finished,
                 waiting_job: JobId::from_string(it.waiting_job)?,
             })
         });
         Self {
             name: info.queue,
-            counts: QueueCounts::from_proto(stats),
+            counts: QueueCounts {
+                free: stats.free,
+                taken: stats.taken,
+                delayed: stats.delayed,
+                behind: stats.behind,
+                dead: stats.dead,
+                completed: stats.completed,
+            },
             idle_workers: stats.waiting,
-            policy: QueuePolicy::from_stored(info.policy.unwrap_or_default().into()),
+            policy: QueuePolicy::from_proto(info.policy.unwrap_or_default()),
             paused: info.paused,
             tenants: tenants.collect(),
             sets: sets.collect(),
@@ -86,15 +128,17 @@ impl QueueStatus {
     }
 }
 
-impl QueueView {
+impl Baton {
     /// Lists the queues that have jobs, idle workers, settings or schedules, and that the user may read. On etcd or in a
     /// namespace, the user must be able to read all queues.
     ///
     /// # Errors
     /// A read failed.
-    pub async fn list(client: &Client) -> Result<Vec<QueueStatus>, Error> {
-        if !client.is_baton().await? {
-            return Self::list_by_keys(client).await;
+    pub async fn queues(&self) -> Result<Vec<QueueStatus>, Error> {
+        let client = self.client();
+        if Mode::of(client).await? == Mode::Portable {
+            let queues = portable::manage::list_queues(client).await?;
+            return Ok(queues.into_iter().map(QueueStatus::from_proto).collect());
         }
         let (mut queues, mut after) = (Vec::new(), String::new());
         loop {
@@ -110,29 +154,42 @@ impl QueueView {
             after = page.next;
         }
     }
+}
 
-    /// Lists the queues without the ListQueues RPC, which etcd lacks and which ignores a namespace.
-    async fn list_by_keys(client: &Client) -> Result<Vec<QueueStatus>, Error> {
-        let (reader, mut names, mut queues) = (Remote(client), Names::after(None), Vec::new());
-        while let Some(keys) = manage::next_queue(&reader, &mut names).await? {
-            queues.push(QueueStatus::from_proto(manage::info(&reader, &keys).await?));
-        }
-        Ok(queues)
+impl Queue {
+    /// Returns the number of unacknowledged jobs, claimed ones included.
+    ///
+    /// # Errors
+    /// The read failed.
+    pub async fn len(&self) -> Result<u64, Error> {
+        Ok(self.counts().await?.unfinished())
     }
 
+    /// Returns whether [`len`](Self::len) is 0.
+    ///
+    /// # Errors
+    /// The read failed.
+    pub async fn is_empty(&self) -> Result<bool, Error> {
+        Ok(self.len().await? == 0)
+    }
+
+    /// Returns the number of jobs in each state.
+    ///
+    /// # Errors
+    /// The read failed.
+    pub async fn counts(&self) -> Result<QueueCounts, Error> {
+        Ok(self.view().status().await?.counts)
+    }
+}
+
+impl QueueView {
     /// Returns the queue's job counts, settings, largest tenants and awaited sets.
     ///
     /// # Errors
     /// The read failed.
     pub async fn status(&self) -> Result<QueueStatus, Error> {
-        // Only a member has the counts of tenants and sets.
-        let info = if self.client.is_baton().await? {
-            let queue = self.keys.name().to_owned();
-            self.client.get_queue(pb::GetQueueRequest { queue }).await?
-        } else {
-            manage::info(&self.reader(), &self.keys).await?
-        };
-        Ok(QueueStatus::from_proto(info))
+        let request = pb::GetQueueRequest { queue: self.name() };
+        self.get_queue(request).await.map(QueueStatus::from_proto)
     }
 
     /// Stops the delivery of jobs. Pushes are still accepted, and workers can finish the jobs that they have claimed. Idempotent.
@@ -140,7 +197,8 @@ impl QueueView {
     /// # Errors
     /// The request failed.
     pub async fn pause(&self) -> Result<(), Error> {
-        self.write(manage::pause(&self.keys)).await.map(drop)
+        let request = pb::PauseQueueRequest { queue: self.name() };
+        self.pause_queue(request).await.map(drop)
     }
 
     /// Resumes the delivery of jobs. Idempotent.
@@ -148,6 +206,7 @@ impl QueueView {
     /// # Errors
     /// The request failed.
     pub async fn resume(&self) -> Result<(), Error> {
-        self.write(manage::resume(&self.keys)).await.map(drop)
+        let request = pb::ResumeQueueRequest { queue: self.name() };
+        self.resume_queue(request).await.map(drop)
     }
 }

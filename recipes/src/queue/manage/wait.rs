@@ -2,15 +2,18 @@
 
 use std::time::Duration;
 
-use baton_client::Code;
+use baton_client::{Code, v1};
 use bytes::Bytes;
 use tokio::time::Instant;
 
 use super::jobs::{JobInfo, JobState};
 use crate::Error;
+use crate::queue::handle::name_queue;
+use crate::queue::mode::Mode;
 use crate::queue::rpc::is_refusal;
 use crate::queue::{JobId, Queue, QueueView};
 use crate::retry::{Backoff, is_outage};
+use crate::wall_clock::limit_ms;
 
 /// Maximum wait of one request.
 const LONG_POLL: Duration = Duration::from_secs(20);
@@ -63,12 +66,23 @@ impl QueueView {
                     return Err(WaitError::NotFound(id.clone()));
                 }
                 Err(error) if is_outage(&error) => backoff.pause().await,
-                Err(error) => return Err(error.into()),
+                Err(error) => return Err(name_queue(error, self.client(), self.keys.name()).into()),
             }
             if left().is_zero() {
                 return Err(timed_out());
             }
         }
+    }
+
+    async fn poll_job(&self, id: &JobId, wait: Duration) -> Result<JobInfo, Error> {
+        let mode = Mode::of(self.client()).await?;
+        mode.require_server(self.keys.name(), "waiting for a job")?;
+        let request = v1::WaitForJobRequest {
+            queue: self.name(),
+            id: id.to_string(),
+            wait_ms: limit_ms(wait),
+        };
+        JobInfo::from_proto(self.client().wait_for_job(&request).await?)
     }
 }
 

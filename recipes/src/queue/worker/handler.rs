@@ -1,6 +1,7 @@
 //! The types that a handler and its middleware see.
 
 use std::fmt;
+use std::future::pending;
 use std::ops::Deref;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -17,12 +18,17 @@ use crate::session::Enclosing;
 use crate::{Error, LossReason};
 
 /// The job that a [`Worker`](crate::Worker) passes to its handler. It dereferences to the [`Job`], whose outcome the worker reports.
+///
+/// Move a clone into any task or [`spawn_blocking`](tokio::task::spawn_blocking) that works on the
+/// job. The worker keeps the claim, and reports no outcome, until the last clone is gone.
 #[derive(Clone, Debug)]
 pub struct ActiveJob {
     pub(super) job: Arc<Job>,
     pub(super) phase: watch::Receiver<Phase>,
     /// The work in which the worker runs.
     pub(super) enclosing: Enclosing,
+    /// Whether the handler has ended. The worker counts the receivers, so its own copy has none.
+    pub(super) has_ended: Option<watch::Receiver<bool>>,
 }
 
 /// An async closure or function that [`Worker::work`](crate::Worker::work) can run in several tasks.
@@ -60,6 +66,8 @@ pub enum Stop {
     /// The claim is gone, or a hold that encloses the worker is lost. [`LossReason::Removed`] means that the job was
     /// cancelled or purged, or that another client or the server has ended its attempt.
     Lost(LossReason),
+    /// The handler has ended, and its outcome waits for the work that it has left running.
+    HandlerEnded,
 }
 
 /// The outcome that a handler chooses for its job. `()` converts to [`Ack`](Self::Ack).
@@ -138,12 +146,26 @@ impl ActiveJob {
     /// Cancel safe.
     pub async fn stopped(&self) -> Stop {
         let mut phase = self.phase.clone();
+        let ended = async {
+            match self.has_ended.clone() {
+                Some(mut has_ended) => drop(has_ended.wait_for(|it| *it).await),
+                None => pending().await,
+            }
+        };
         tokio::select! {
             biased;
             reason = self.lost() => Stop::Lost(reason),
             reason = self.enclosing.lost() => Stop::Lost(reason),
             _ = phase.wait_for(|phase| *phase == Phase::Stopping) => Stop::Shutdown,
+            () = ended => Stop::HandlerEnded,
         }
+    }
+
+    /// Whether [`stopped`](Self::stopped) has resolved. Blocking work polls this.
+    pub fn is_stopped(&self) -> bool {
+        self.has_ended.as_ref().is_some_and(|it| *it.borrow())
+            || self.phase() == Phase::Stopping
+            || self.lost().now().is_some()
     }
 
     pub(super) fn phase(&self) -> Phase {

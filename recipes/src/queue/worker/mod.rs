@@ -1,15 +1,17 @@
 //! The worker: runs a handler for each job, several at a time, and shuts down gracefully.
 
+mod attempt;
 mod handler;
 mod isolation;
 mod outcome;
 mod sources;
 mod task;
 
-use std::fmt::{self, Display};
+use std::fmt;
 use std::future::pending;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, Shared};
@@ -25,7 +27,7 @@ use self::task::{Handler, Observer, Tasks};
 use super::ack_coalescing::AckCoalescer;
 use super::handle::{Phase, Queue};
 use super::job::Job;
-use crate::retry::{Backoff, is_outage};
+use crate::retry::Backoff;
 use crate::session::{Enclosing, ok_if_closed};
 use crate::signals;
 use crate::{Error, LossReason, Session};
@@ -38,7 +40,7 @@ type Middleware = Arc<dyn Fn(ActiveJob, Handling) -> Handling + Send + Sync>;
 /// # async fn example(queue: baton_recipes::Queue) -> Result<(), baton_recipes::Error> {
 /// let worker = queue.worker().concurrency(8).until_signal();
 /// worker.work(async |job| {
-///     println!("{}", std::str::from_utf8(job.payload())?);
+///     println!("{}", job.text()?);
 ///     Ok(())
 /// }).await
 /// # }
@@ -49,8 +51,8 @@ type Middleware = Arc<dyn Fn(ActiveJob, Handling) -> Handling + Send + Sync>;
 /// limits this isolation, at first to seconds, so long jobs regain their concurrency. A suspect's
 /// last attempt never overlaps with another suspect.
 ///
-/// Handlers share the runtime with the task that renews the session. Move blocking or CPU-bound work to
-/// [`spawn_blocking`](tokio::task::spawn_blocking).
+/// Move blocking or CPU-bound work to [`spawn_blocking`](tokio::task::spawn_blocking), together
+/// with a clone of the [job](ActiveJob).
 #[derive(Clone)]
 #[must_use = "a worker does nothing until it is run"]
 pub struct Worker {
@@ -65,6 +67,7 @@ pub struct Worker {
     middleware: Vec<Middleware>,
     stops_on_signal: bool,
     until: Shared<BoxFuture<'static, ()>>,
+    cutoff: Shared<BoxFuture<'static, ()>>,
 }
 
 /// Stops the handlers when it is dropped.
@@ -99,6 +102,7 @@ impl Queue {
             middleware: Vec::new(),
             stops_on_signal: false,
             until: pending().boxed().shared(),
+            cutoff: pending().boxed().shared(),
         }
     }
 }
@@ -110,7 +114,7 @@ impl Worker {
         self
     }
 
-    /// Also works on `queue`, which must come from the same handle or session. Up to 4096 queues share the worker's concurrency, its handler
+    /// Also works on `queue`, which must come from the same handle. Up to 4096 queues share the worker's concurrency, its handler
     /// and one poll. The handler tells them apart with [`Job::queue`].
     ///
     /// Among the queues that have jobs, each is selected with a probability in proportion to its weight, so none starves. This
@@ -157,6 +161,9 @@ impl Worker {
 
     /// Sets how long a handler may continue once it has been [told to stop](ActiveJob::stopped). Its future is then dropped. The
     /// default is 2 s.
+    ///
+    /// Work that cannot be dropped, such as a blocking call, is then *abandoned*: the worker uses
+    /// its slot for the next job, but does not release its job before it ends.
     pub fn stop_timeout(mut self, limit: Duration) -> Self {
         self.stop_timeout = limit;
         self
@@ -185,6 +192,12 @@ impl Worker {
         self
     }
 
+    /// Ends the grace period of a shutdown early when `cutoff` resolves.
+    pub fn cutoff(mut self, cutoff: impl Future<Output = ()> + Send + 'static) -> Self {
+        self.cutoff = cutoff.boxed().shared();
+        self
+    }
+
     /// Runs `handler` for each job until the handle is [shut down](crate::Baton::shutdown), and then
     /// returns `Ok`. `Ok(())` acknowledges the job, and an error or a panic [fails](Job::fail) it.
     /// For other outcomes, return a [`Verdict`].
@@ -194,7 +207,8 @@ impl Worker {
     ///
     /// On shutdown, the worker stops claiming and waits for its handlers. After the [grace period](Self::grace), it
     /// [stops](ActiveJob::stopped) the remaining ones. Unless such a handler still succeeds, its job is released, which does not
-    /// count as an attempt. A job is never released while its handler runs. Dropping the future shuts down in the background,
+    /// count as an attempt. A job is never released while its handler runs, or a clone of
+    /// the job exists. Dropping the future shuts down in the background,
     /// without a grace period.
     ///
     /// The worker of a [handle](crate::Baton) outlives any outage. If the session's deadline
@@ -203,113 +217,45 @@ impl Worker {
     ///
     /// # Errors
     /// [`Error::Invalid`] if the concurrency or a weight is 0, or a queue is repeated or has
-    /// another handle. [`Error::Config`] if the signal handlers cannot be installed. Otherwise the
-    /// permanent errors of [`Queue::pop`], after a shutdown.
+    /// another handle. [`Error::Config`] if the signal handlers cannot be installed. After a shutdown:
+    /// [`Error::HungHandlers`] if more handlers are [abandoned](Self::stop_timeout) than 32 and
+    /// than the concurrency, and the permanent errors of [`Queue::pop`].
     pub async fn work<H, T>(self, handler: H) -> Result<(), Error>
     where
         H: AsyncFn(ActiveJob) -> anyhow::Result<T> + JobHandler<T>,
         T: Into<Verdict>,
     {
-        let handler = move |job| handler.clone().handle(job);
-        ok_if_closed(match self.stops_on_signal {
-            true => self.run_until_signal(handler).await,
-            false => self.run(handler, pending()).await,
-        })
-    }
-
-    /// Like [`work`](Self::work), but also shuts down when `shutdown` resolves, and takes a closure
-    /// that returns a `'static` future.
-    ///
-    /// # Errors
-    /// As [`work`](Self::work), and [`Error::Lost`] when the handle is shut down, or the session of
-    /// a [`Session::queue`](crate::Session::queue) has ended.
-    pub async fn run<H, F, T, E>(
-        self,
-        handler: H,
-        shutdown: impl Future<Output = ()>,
-    ) -> Result<(), Error>
-    where
-        H: Fn(ActiveJob) -> F + Send + Sync + 'static,
-        F: Future<Output = Result<T, E>> + Send + 'static,
-        T: Into<Verdict>,
-        E: Display,
-    {
-        self.run_with_cutoff(handler, shutdown, pending()).await
-    }
-
-    /// Like [`run`](Self::run), but shuts down [on a signal](Self::until_signal).
-    ///
-    /// # Errors
-    /// [`Error::Config`] if the signal handlers cannot be installed. Otherwise the same as [`run`](Self::run).
-    pub async fn run_until_signal<H, F, T, E>(self, handler: H) -> Result<(), Error>
-    where
-        H: Fn(ActiveJob) -> F + Send + Sync + 'static,
-        F: Future<Output = Result<T, E>> + Send + 'static,
-        T: Into<Verdict>,
-        E: Display,
-    {
-        let signals = signals::count().map_err(|error| {
-            Error::Config(format!("cannot install the signal handlers: {error}"))
-        })?;
-        let received = |wanted: u8| {
-            let mut signals = signals.clone();
-            async move { drop(signals.wait_for(|count| *count >= wanted).await) }
-        };
-        match self
-            .run_with_cutoff(handler, received(1), received(2))
-            .await
-        {
-            // A `SessionManager` would run the worker again.
-            Err(error) if is_outage(&error) && *signals.borrow() > 0 => Ok(()),
-            result => result,
-        }
-    }
-
-    /// Like [`run`](Self::run), but ends the grace period early when `cutoff` resolves.
-    ///
-    /// # Errors
-    /// The same as [`run`](Self::run).
-    pub async fn run_with_cutoff<H, F, T, E>(
-        self,
-        handler: H,
-        shutdown: impl Future<Output = ()>,
-        cutoff: impl Future<Output = ()>,
-    ) -> Result<(), Error>
-    where
-        H: Fn(ActiveJob) -> F + Send + Sync + 'static,
-        F: Future<Output = Result<T, E>> + Send + 'static,
-        T: Into<Verdict>,
-        E: Display,
-    {
         let handler: Handler = Arc::new(move |job| {
-            let verdict =
-                |result: Result<T, E>| result.map(Into::into).map_err(|error| format!("{error:#}"));
-            Handling(Box::pin(handler(job).map(verdict)))
+            let verdict = |result: anyhow::Result<T>| {
+                result.map(Into::into).map_err(|error| format!("{error:#}"))
+            };
+            Handling(Box::pin(handler.clone().handle(job).map(verdict)))
         });
+        let handler = self.middleware.iter().cloned().rfold(handler, wrap);
+        ok_if_closed(self.run(handler).await).map_err(|error| self.queue.explain(error))
+    }
+
+    async fn run(&self, handler: Handler) -> Result<(), Error> {
         if self.concurrency == 0 {
             return Err(Error::Invalid(
                 "worker concurrency must be at least 1, got 0".to_owned(),
             ));
         }
-        let handler = self.middleware.iter().cloned().rfold(handler, wrap);
-        let shutdown = async {
-            tokio::select! {
-                biased;
-                () = shutdown => {}
-                () = self.until.clone() => {}
-            }
-        };
-        let (shutdown, cutoff) = (shutdown.shared(), cutoff.shared());
-        let (baton, mut backoff) = (&self.queue.baton, Backoff::new());
+        let signals = self.stops_on_signal.then(signals::count).transpose();
+        let signals = signals.map_err(|error| {
+            Error::Config(format!("cannot install the signal handlers: {error}"))
+        })?;
+        let shutdown = or_signal(self.until.clone(), signals.clone(), 1).shared();
+        let cutoff = or_signal(self.cutoff.clone(), signals, 2).shared();
+        let (baton, mut backoff, abandoned) = (&self.queue.baton, Backoff::new(), Arc::default());
         loop {
-            let session = tokio::select! {
+            let control = Control(watch::Sender::new(Phase::Running));
+            let tasks = |session| self.tasks(session, &handler, control.0.subscribe(), &abandoned);
+            let tasks = tokio::select! {
                 biased;
-                session = baton.next_session() => session?,
+                tasks = Box::pin(baton.persist(tasks)) => Arc::new(tasks?),
                 () = shutdown.clone() => return Ok(()),
             };
-            let control = Control(watch::Sender::new(Phase::Running));
-            let tasks = self.tasks(session, handler.clone(), control.0.subscribe());
-            let tasks = Arc::new(tasks.await?);
             match Box::pin(supervise(tasks, control, shutdown.clone(), cutoff.clone())).await {
                 Err(error) if baton.outlives(&error) => {
                     tracing::warn!(queue = self.queue.name(), "restarting the worker: {error}");
@@ -327,16 +273,17 @@ impl Worker {
     async fn tasks(
         &self,
         session: Session,
-        handler: Handler,
+        handler: &Handler,
         phase: watch::Receiver<Phase>,
+        abandoned: &Arc<AtomicUsize>,
     ) -> Result<Tasks, Error> {
         let enclosing = Enclosing::current();
         enclosing.check()?;
-        let first = self.queue.in_session(session.clone());
+        let first = self.queue.in_session(session.clone()).await?;
         let mut queues = vec![(first.clone(), self.weight)];
         for (other, weight) in &self.others {
             let other = match other.baton.is_same(&self.queue.baton) {
-                true => other.in_session(session.clone()),
+                true => other.in_session(session.clone()).await?,
                 false => other.bind().await?,
             };
             queues.push((other, *weight));
@@ -345,7 +292,8 @@ impl Worker {
             queue.worker = Some(phase.clone());
         }
         Ok(Tasks {
-            handler,
+            handler: handler.clone(),
+            abandoned: abandoned.clone(),
             sources: Sources::new(queues, self.concurrency)?,
             isolation: Isolation::new(self.concurrency),
             acks: AckCoalescer::default(),
@@ -357,6 +305,22 @@ impl Worker {
             stop_timeout: self.stop_timeout,
             observer: self.observer.clone(),
         })
+    }
+}
+
+/// Resolves with `future`, or once the process has received `wanted` signals.
+async fn or_signal(
+    future: impl Future<Output = ()>,
+    signals: Option<watch::Receiver<u8>>,
+    wanted: u8,
+) {
+    let Some(mut signals) = signals else {
+        return future.await;
+    };
+    tokio::select! {
+        biased;
+        () = future => {}
+        _ = signals.wait_for(|count| *count >= wanted) => {}
     }
 }
 
@@ -375,10 +339,7 @@ async fn supervise(
     cutoff: impl Future<Output = ()>,
 ) -> Result<(), Error> {
     let (session, enclosing) = (shared.queue.inner.session(), &shared.enclosing);
-    let spawn = |slot| {
-        let shared = shared.clone();
-        tokio::spawn(async move { shared.work(slot).await }).map(joined)
-    };
+    let spawn = |slot| tokio::spawn(shared.clone().work(slot)).map(joined);
     let mut tasks: FuturesUnordered<_> = (0..shared.concurrency).map(spawn).collect();
     let mut requested = pin!(async {
         tokio::select! {

@@ -9,7 +9,7 @@ use super::handler::{ActiveJob, Settled, Verdict};
 use crate::queue::Job;
 use crate::queue::ack::request_ops;
 use crate::queue::ack_coalescing::AckCoalescer;
-use crate::queue::finish::Retry;
+use crate::queue::claim::Retry;
 use crate::{Error, LossReason};
 
 /// Reports the verdict. With `claiming`, an acknowledgement also claims the next job of its queue, which is returned.

@@ -8,7 +8,6 @@ use parking_lot::Mutex;
 use crate::Error;
 use crate::queue::Job;
 use crate::queue::handle::SessionQueue;
-use crate::queue::rpc::unsupported;
 use crate::retry::Backoff;
 
 /// Maximum wait of one `SelectQueue` call.
@@ -63,7 +62,7 @@ impl Sources {
                 return invalid("its weight is 0, but must be at least 1");
             }
             if Some(queue.inner.session.id()) != session {
-                return invalid("all queues of a worker must belong to the same session");
+                return invalid("all queues of a worker must belong to the same handle");
             }
             if queues.insert(name.clone(), queue).is_some() {
                 return invalid("it is listed twice; list it once, with a higher weight");
@@ -99,6 +98,7 @@ impl Sources {
     }
 
     async fn pop_any(&self, first: &SessionQueue) -> Result<Job, Error> {
+        first.require_server("a worker with several queues")?;
         self.idle.lock().tasks += 1;
         let _waiting = Waiting(&self.idle);
         let _turn = self.turn.lock().await;
@@ -106,9 +106,6 @@ impl Sources {
         loop {
             if let Some(job) = self.idle.lock().jobs.pop_front() {
                 return Ok(job);
-            }
-            if !session.has_baton_api().await? {
-                return Err(unsupported("a worker with several queues"));
             }
             let select = || session.client.select_queue(&self.request);
             let selected = session.retry("select a queue", select).await?;

@@ -1,14 +1,14 @@
 //! The tasks of a running worker. Each claims a job, runs the handler and reports the outcome, until the shutdown.
 
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
-use futures_util::FutureExt;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
-use tracing::{Instrument, Span};
+use tokio::time::Instant;
+use tracing::Span;
 
+use super::attempt::Attempt;
 use super::handler::{ActiveJob, Handling, Settled, Verdict};
 use super::isolation::{Isolation, Slot};
 use super::outcome::settle;
@@ -17,14 +17,16 @@ use crate::queue::Job;
 use crate::queue::ack_coalescing::AckCoalescer;
 use crate::queue::handle::{Phase, SessionQueue};
 use crate::queue::monitor::removal;
-use crate::queue::time_limit::WATCH_AFTER;
-use crate::session::{Enclosing, Work};
-use crate::task::{Task, panic_message};
+use crate::session::{Enclosing, Running, Work};
+use crate::task::Task;
 use crate::telemetry::{Operation, Stage};
 use crate::{Error, LossReason};
 
 /// How long closing the session waits beyond a worker's grace period, so that the worker can release its jobs.
 const RELEASE_TIME: Duration = Duration::from_secs(1);
+
+/// Number of abandoned handlers that a worker tolerates, unless its concurrency is higher.
+const ABANDONED_MAX: usize = 32;
 
 pub(super) type Observer = Arc<dyn Fn(&Job, &Settled) + Send + Sync>;
 pub(super) type Handler = Arc<dyn Fn(ActiveJob) -> Handling + Send + Sync>;
@@ -42,18 +44,29 @@ pub(super) struct Tasks {
     pub acks: AckCoalescer,
     pub phase: watch::Receiver<Phase>,
     pub enclosing: Enclosing,
+    /// Number of handlers that have outlived their stop timeout and still run, across sessions.
+    pub abandoned: Arc<AtomicUsize>,
 }
 
 impl Tasks {
-    /// Runs one handler at a time until the shutdown.
-    pub(super) async fn work(&self, slot: usize) -> Result<(), Error> {
+    /// Makes the session's shutdown wait for the caller.
+    fn register(&self, is_nested: bool) -> Result<Running, Error> {
         let work = Work {
             name: self.queue.name().into(),
             token: None,
             grace: self.grace.saturating_add(RELEASE_TIME),
             is_guard: false,
         };
-        let _running = self.queue.inner.session().shutdown.register(work, false)?;
+        self.queue
+            .inner
+            .session()
+            .shutdown
+            .register(work, is_nested)
+    }
+
+    /// Runs one handler at a time until the shutdown.
+    pub(super) async fn work(self: Arc<Self>, slot: usize) -> Result<(), Error> {
+        let _running = self.register(false)?;
         let mut next = None;
         loop {
             let job = match next.take() {
@@ -68,6 +81,7 @@ impl Tasks {
                 job: Arc::new(job),
                 phase: self.phase.clone(),
                 enclosing: self.enclosing.clone(),
+                has_ended: None,
             };
             if job.phase() != Phase::Running {
                 return job.report_release().await;
@@ -86,7 +100,7 @@ impl Tasks {
             } else {
                 self.isolation
                     .set(slot, Slot::Running(job.job.clone(), Instant::now()));
-                next = self.run(&job).await;
+                next = self.run(&job).await?;
             }
             self.isolation.set(slot, Slot::Claiming);
         }
@@ -98,7 +112,7 @@ impl Tasks {
     }
 
     /// Runs a suspect in isolation, unless the server takes it back first.
-    async fn run_alone(&self, slot: usize, job: &ActiveJob) -> Result<(), Error> {
+    async fn run_alone(self: &Arc<Self>, slot: usize, job: &ActiveJob) -> Result<(), Error> {
         let alone = async {
             let suspect = self.isolation.enter(slot, &job.job).await;
             // The cancelled claims release their jobs in the background.
@@ -131,24 +145,61 @@ impl Tasks {
             drop(suspect);
         });
         tokio::task::yield_now().await;
-        self.run(job).await;
+        self.run(job).await?;
         Ok(())
     }
 
     /// Runs the handler and reports the outcome. Returns the next job, if the same commit has claimed one.
-    async fn run(&self, job: &ActiveJob) -> Option<Job> {
+    async fn run(self: &Arc<Self>, job: &ActiveJob) -> Result<Option<Job>, Error> {
         let mut operation = Operation::start(Stage::Job, "queue", job.queue(), &Span::none());
         operation.set_token(job.token());
         operation.set_job(job.id());
-        let enclosing = self.enclosing.clone();
-        let verdict = enclosing
-            .enclose(job.job.clone(), Vec::new(), self.handle(job))
-            .instrument(operation.span.clone())
-            .await;
+        let mut attempt = Attempt::start(job, self.handler.clone(), operation.span.clone());
+        if !attempt.ends_in_time(job, self.stop_timeout).await {
+            return self.abandon(job.clone(), attempt, operation).map(|()| None);
+        }
+        let verdict = attempt.verdict(job).await;
         let may_claim = job.phase() == Phase::Running
             && self.sources.has_one_queue()
             && !(job.claim.is_isolated || self.isolation.has_suspect());
         let claiming = may_claim.then_some(&self.acks);
+        Ok(self.report(job, verdict, claiming, operation).await)
+    }
+
+    /// Frees the slot of an attempt whose work does not stop. Its outcome waits for that work.
+    ///
+    /// # Errors
+    /// [`Error::HungHandlers`] if the worker has too many such attempts.
+    fn abandon(
+        self: &Arc<Self>,
+        job: ActiveJob,
+        attempt: Attempt,
+        operation: Operation,
+    ) -> Result<(), Error> {
+        let queue = job.queue().to_owned();
+        tracing::warn!(queue, job = %job.id(), "abandoning a handler that has not stopped");
+        let (tasks, running) = (self.clone(), self.register(true));
+        let handlers = self.abandoned.fetch_add(1, Relaxed) + 1;
+        tokio::spawn(async move {
+            attempt.ended().await;
+            tasks.abandoned.fetch_sub(1, Relaxed);
+            let verdict = attempt.verdict(&job).await;
+            tasks.report(&job, verdict, None, operation).await;
+            drop(running);
+        });
+        match handlers > ABANDONED_MAX.max(self.concurrency) {
+            true => Err(Error::HungHandlers { queue, handlers }),
+            false => Ok(()),
+        }
+    }
+
+    async fn report(
+        &self,
+        job: &ActiveJob,
+        verdict: Verdict,
+        claiming: Option<&AckCoalescer>,
+        mut operation: Operation,
+    ) -> Option<Job> {
         let (settled, next) = settle(job, verdict, claiming).await;
         match &settled {
             Settled::Error(error) => {
@@ -170,31 +221,5 @@ impl Tasks {
             observer(job, &settled);
         }
         next
-    }
-
-    async fn handle(&self, job: &ActiveJob) -> Verdict {
-        let handled = AssertUnwindSafe(async { (self.handler)(job.clone()).await }).catch_unwind();
-        let overdue = async {
-            // A short job then needs no monitor.
-            sleep(WATCH_AFTER).await;
-            job.stopped().await;
-            sleep(self.stop_timeout).await;
-        };
-        let fail = |reason: String| {
-            let (queue, attempt) = (job.queue(), job.attempt());
-            tracing::warn!(queue, job = %job.id(), attempt, error = reason, "the job's handler failed");
-            Verdict::Fail(reason)
-        };
-        tokio::select! {
-            biased;
-            handled = handled => match handled {
-                Ok(Ok(verdict)) => verdict,
-                // The error most likely says that the handler was interrupted.
-                Ok(Err(_)) if job.phase() == Phase::Stopping => Verdict::Release,
-                Ok(Err(reason)) => fail(reason),
-                Err(panic) => fail(format!("the handler panicked: {}", panic_message(&*panic))),
-            },
-            () = overdue => Verdict::Release,
-        }
     }
 }

@@ -5,19 +5,41 @@
 //! extra requests.
 
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU16, AtomicUsize};
 
 use baton_client::mvccpb::{Event, KeyValue, event::EventType};
 use baton_client::pb::RangeRequest;
 use baton_client::{Get, Op, Txn, Watch, WatchError};
-use baton_recipes_core::job_queue::policy::BATCH_MAX;
+use baton_recipes_core::job_queue::policy::{BATCH_MAX, DEFAULT_PRIORITY};
 use baton_recipes_core::job_queue::{Candidate, Dir, Keys, Policy, id, promote};
 use baton_recipes_core::txn::response::{count, pairs};
 
-use super::handle::{BYTES_MAX, Inner};
-use super::id::JobId;
+use super::check_enforceable;
 use crate::Error;
+use crate::queue::JobId;
+use crate::queue::handle::{BYTES_MAX, Inner};
 use crate::response::revision;
 use crate::wall_clock::now_ms;
+
+/// Estimates from the previous scan. A wrong one costs an extra request.
+pub(super) struct ScanHints {
+    /// Claims plus idle workers.
+    claims: AtomicUsize,
+    /// For each entry directory, the claimed jobs at its head plus idle workers.
+    skip: [AtomicUsize; 2],
+    /// The most urgent priority with an available job.
+    priority: AtomicU16,
+}
+
+impl Default for ScanHints {
+    fn default() -> Self {
+        Self {
+            claims: AtomicUsize::new(0),
+            skip: Default::default(),
+            priority: AtomicU16::new(DEFAULT_PRIORITY),
+        }
+    }
+}
 
 /// The head of a queue at one revision.
 #[derive(Debug)]
@@ -85,7 +107,7 @@ impl Inner {
     pub(super) async fn scan(&self, limit: usize) -> Result<Scan, Error> {
         let mut is_confirmed = false;
         loop {
-            let priority = self.hints.priority.load(Relaxed);
+            let priority = self.portable.hints.priority.load(Relaxed);
             let scan = self.scan_priority(priority, limit).await?;
             if scan.first_priority.is_none() {
                 return Ok(scan);
@@ -105,7 +127,7 @@ impl Inner {
                 }
                 Some(same) if same == priority && !scan.available.is_empty() => return Ok(scan),
                 Some(other) => {
-                    self.hints.priority.store(other, Relaxed);
+                    self.portable.hints.priority.store(other, Relaxed);
                     is_confirmed = true;
                 }
             }
@@ -113,7 +135,7 @@ impl Inner {
     }
 
     async fn scan_priority(&self, priority: u16, limit: usize) -> Result<Scan, Error> {
-        let (keys, hints) = (&self.keys, &self.hints);
+        let (keys, hints) = (&self.keys, &self.portable.hints);
         let limits = hints
             .skip
             .each_ref()
@@ -168,6 +190,7 @@ impl Inner {
         available.retain(|job| job.create_revision <= horizon);
         available.sort_by(|a, b| a.order().cmp(&b.order()));
         let (policy, policy_revision) = Policy::from_range(pairs(&response, 7));
+        check_enforceable(keys.name(), &policy)?;
         Ok(Scan {
             available,
             waiting,
@@ -187,7 +210,7 @@ impl Inner {
     /// Returns the most urgent priority that has an available job.
     async fn most_urgent_priority(&self) -> Result<Option<u16>, Error> {
         let keys = &self.keys;
-        let mut limit = self.hints.claims.load(Relaxed) + 1;
+        let mut limit = self.portable.hints.claims.load(Relaxed) + 1;
         loop {
             let txn = Txn::new()
                 .then(keys_only(keys.all(Dir::Claim)))
