@@ -151,7 +151,7 @@ def test_attempts_default_to_the_policy_or_25(client, name, policy, attempts):
 )
 def test_job_has_the_limit_on_attempts_that_applies(client, name, policy, worker, own, limit):
     jobs, seen = client.queue(name), Inbox()
-    jobs.set_policy(baton.QueuePolicy(attempts=policy))
+    jobs.set_policy(baton.QueuePolicy(attempts=policy), reset=True)
     jobs.push("x", attempts=own)
     with jobs.worker(seen.put, attempts=worker):
         assert seen.next().max_attempts == limit
@@ -196,16 +196,6 @@ def test_refused_results_fail_the_job(baton_server, client, name):
     jobs.push("x")
     with jobs.worker(lambda job: job.set_result(f"data-{name}/a", "1"), attempts=1):
         eventually(jobs.dead)
-
-
-def test_acknowledgement_without_room_costs_no_attempt(proxy, name):
-    proxy.rules["/v1/queue/acknowledge"] = lambda request: refusal("QUOTA_EXCEEDED")
-    with baton.Client(proxy.endpoint) as client:
-        jobs = client.queue(name)
-        pushed = jobs.push("x", attempts=1)
-        with jobs.worker(lambda job: job.set_output("y")):
-            eventually(lambda: proxy.seen("/v1/queue/return"))
-        assert (jobs.job(pushed.id).attempt, jobs.dead()) == (0, [])
 
 
 def test_result_that_is_too_large_for_a_proxy_fails_the_job(proxy, name):

@@ -9,7 +9,7 @@ from .._core.log import log
 from .._core.timing import Interrupted, Signal, now, uncancellable, wait_any
 from .._core.transport import Request, request_id
 from .._core.wire import Json
-from ..errors import BatonError, Lost, Postpone, QuotaExceeded
+from ..errors import BatonError, Lost, Postpone
 from ..hooks import Operation, Outcome
 from . import _outcome
 from ._job import Job
@@ -27,8 +27,6 @@ _EXTENSION_TIMEOUT = 1.0
 _HUNG_AFTER = 2.0
 # Time for the task that waits for an abandoned thread or process to end.
 _DETACH_TIMEOUT = 0.1
-# How long a job is postponed if the store has no room for its acknowledgement.
-_NO_ROOM_DELAY_MS = 5000
 
 
 class Attempt:
@@ -265,20 +263,16 @@ class Attempt:
             # The server can refuse results, follow-ups or a delay. The job must not stay claimed.
             is_gone = isinstance(error, Lost) and not (verdict.is_success and self.job._effects)
             if (verdict.is_success or verdict.verb == "fail") and wire.is_refusal(error) and not is_gone:
-                await self._end_refused(verdict, error)
+                await self._fail_refused(error)
             return self._classify(verdict, error)
         return self._classify(verdict, None)
 
-    async def _end_refused(self, verdict: Verdict, refusal: BatonError) -> None:
-        # A lack of room is not the job's fault, so it costs no attempt.
-        if verdict.verb == "acknowledge" and isinstance(refusal, QuotaExceeded):
-            verb, fields = "return", {"delay_ms": _NO_ROOM_DELAY_MS}
-        else:
-            verb, fields = "fail", _outcome.failure(refusal, self._max_attempts, with_stack_trace=False)
+    async def _fail_refused(self, refusal: BatonError) -> None:
+        body = {**self.job._identity(), **_outcome.failure(refusal, self._max_attempts, with_stack_trace=False)}
         try:
-            await self._worker._deliver(f"/v1/queue/{verb}", {**self.job._identity(), **fields}, request_id())
+            await self._worker._deliver("/v1/queue/fail", body, request_id())
         except BatonError as error:
-            log.info("cannot %s %s: %s", verb, self._name, error)
+            log.info("cannot fail %s: %s", self._name, error)
 
     def _report_loss(self, loss: Lost) -> None:
         log.info("%s is no longer claimed: %s", self._name, loss)
