@@ -2,6 +2,7 @@
 
 use baton_client::{Client, Error, Raw};
 use baton_proto::v1::baton_client::BatonClient;
+use baton_recipes::Baton;
 use tonic::{Code, Response, Status};
 
 use crate::error::{BAD_CONNECTION, Failure};
@@ -18,6 +19,11 @@ pub struct Context {
 }
 
 impl Context {
+    /// Returns a new handle, with its own thread, for the recipes that need no session.
+    pub fn handle(&self) -> Baton {
+        Baton::builder(&self.client).build()
+    }
+
     /// Fails unless the server is a Baton that this release supports, which `feature` needs.
     pub async fn require_baton(&self, feature: &str) -> Result<(), Failure> {
         match self.client.has_baton_api().await? {

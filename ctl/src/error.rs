@@ -1,5 +1,7 @@
 //! The error type of all commands: a message for standard error and an exit code, both compatible with etcdctl.
 
+use std::fmt;
+
 use tonic::{Code, Status};
 
 /// General error.
@@ -87,6 +89,14 @@ impl Failure {
         self
     }
 }
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+impl std::error::Error for Failure {}
 
 impl From<Status> for Failure {
     fn from(status: Status) -> Self {
@@ -199,10 +209,17 @@ impl From<baton_recipes::Error> for Failure {
         match error {
             baton_recipes::Error::Client(error) => error.into(),
             error @ baton_recipes::Error::Invalid(_) => Self::arguments(error.to_string()),
-            error @ (baton_recipes::Error::Lost(_) | baton_recipes::Error::Stale { .. }) => {
+            // The command line has named the resource.
+            baton_recipes::Error::Lost { reason, .. } => {
+                Self::new(LOST, reason.to_string()).transient()
+            }
+            error @ baton_recipes::Error::Stale { .. } => {
                 Self::new(LOST, error.to_string()).transient()
             }
-            error => Self::error(error.to_string()),
+            // A failure that has passed through a recipe's closure keeps its exit code.
+            error => error
+                .downcast()
+                .unwrap_or_else(|error| Self::error(error.to_string())),
         }
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use baton_client::{Client, Get, prefix_end};
 use baton_proto::v1 as pb;
-use baton_recipes::{Error, Service, ShardGroup};
+use baton_recipes::{Baton, Error};
 use baton_recipes_core::wait_queue::keys::SEMAPHORES;
 use baton_recipes_core::{job_queue, latch, run_once, shards};
 use clap::ArgMatches;
@@ -236,6 +236,7 @@ impl Kind {
 
     /// Returns existing names of this kind to compare `name` with. Only children use `parent`.
     async fn candidates(self, client: &Client, parent: &str, name: &str) -> Names {
+        let baton = || Baton::builder(client).build();
         Ok(match self {
             Self::Latch => directories(client, latch::PREFIX, name).await?,
             Self::Queue => {
@@ -256,7 +257,7 @@ impl Kind {
             },
             Self::Guard => each(client.guards().await?, |it| it.prefix),
             Self::Instance => {
-                let instances = Service::new(client, parent)?.list().await?;
+                let instances = baton().service(parent)?.list().await?;
                 instances
                     .into_iter()
                     .flat_map(|it| [it.address, it.id])
@@ -276,12 +277,12 @@ impl Kind {
             }),
             Self::Role => client.role_list().await?.roles,
             Self::Schedule => {
-                let schedules = baton_recipes::list_schedules(client, Some(parent)).await?;
+                let schedules = crate::commands::schedule::load(client, Some(parent)).await?;
                 each(schedules, |it| it.schedule.unwrap_or_default().name)
             }
             Self::Service => {
                 // `ListServices` omits a service whose instances have no lease.
-                if !Service::new(client, name)?.list().await?.is_empty() {
+                if !baton().service(name)?.list().await?.is_empty() {
                     return Ok(vec![name.to_owned()]);
                 }
                 let request = pb::ListRequest {
@@ -293,10 +294,9 @@ impl Kind {
                 })
             }
             Self::User => client.user_list().await?.users,
-            Self::Worker => each(
-                ShardGroup::new(client, parent)?.info().await?.workers,
-                |it| it.id,
-            ),
+            Self::Worker => each(baton().shard_group(parent)?.info().await?.workers, |it| {
+                it.id
+            }),
         })
     }
 }

@@ -53,6 +53,7 @@ const INTENDED: &[(&str, &str)] = &[
         "txn -w json",
         "newer versions name the fields as the wire does",
     ),
+    ("txn -w simple", "batonctl explains the EOF"),
     ("downgrade validate", "newer than 3.4"),
     (
         "get k --hex -w fields",
@@ -219,7 +220,7 @@ agree! {
         ("txn", "mod(\"k\") > \"x\"\n\n\n\n"),
         ("txn", "zzz(\"k\") > \"0\"\n\n\n\n"),
         ("txn", "mod(\"k\")>\"0\"\n\n\n\n"),
-        ("txn", "mod(\"k\") > \"0\"\n"),
+        ("txn -w simple", "mod(\"k\") > \"0\"\n"),
         ("txn", "\nput k\n\n\n"),
         ("txn", "\nget\n\n\n"),
         ("txn", "\nput k 1\nput k 2\n\n\n"),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use baton_client::{Client, Credentials, Delete, Get, Options, Put, Refusal};
-use baton_recipes::{Config, Error, Group, Instance, Schedule, Service, Session};
+use baton_recipes::{Baton, Error, Instance};
 use rustix::process::Signal;
 
 use crate::support::background::Background;
@@ -77,7 +77,15 @@ impl AuthServer {
             .await;
     }
 
-    async fn session(&self, user: &str) -> Session {
+    /// Waits until user `a` has started a run of the cron job `c`.
+    async fn runs_cron_job(&self) {
+        let line = "--user=a:pw run --singleton --cron=@every\t1s --name=c";
+        Background::with_script(&self.0.address, line, "echo $$")
+            .read_pid()
+            .await;
+    }
+
+    fn handle(&self, user: &str) -> Baton {
         let options = Options {
             credentials: Some(Credentials {
                 user: user.to_owned(),
@@ -86,9 +94,8 @@ impl AuthServer {
             ..Options::default()
         };
         let client = Client::with_options([&self.0.address], options);
-        let builder = Session::builder(&client.expect("a client")).label(user);
-        let session = builder.ttl(Duration::from_secs(60)).open().await;
-        session.expect("a session")
+        let builder = Baton::builder(&client.expect("a client")).label(user);
+        builder.ttl(Duration::from_secs(60)).build()
     }
 }
 
@@ -142,15 +149,15 @@ async fn a_denial_names_the_user_the_recipe_and_a_command_that_grants_it() {
 async fn the_library_names_the_recipe_in_a_denial() {
     let server = AuthServer::start().await;
     server.grant("a lock other").await;
-    let session = server.session("a").await;
-    let (queue, counter) = (session.queue("n").unwrap(), session.counter("n").unwrap());
-    let semaphore = session.semaphore("n", 1).unwrap();
-    let once = session.run_once("n").unwrap();
-    let service = Service::new(session.client(), "n").unwrap();
+    let baton = server.handle("a");
+    let (queue, counter) = (baton.queue("n").unwrap(), baton.counter("n").unwrap());
+    let semaphore = baton.semaphore("n", 1).unwrap();
+    let once = baton.run_once("n").unwrap();
+    let service = baton.service("n").unwrap();
     for (kind, error) in [
-        ("lock", session.mutex("n").lock().await.err()),
-        ("election", session.election("n").campaign("").await.err()),
-        ("election", session.election("n").leader().await.err()),
+        ("lock", baton.mutex("n").lock().await.err()),
+        ("election", baton.election("n").campaign("").await.err()),
+        ("election", baton.election("n").leader().await.err()),
         ("semaphore", semaphore.acquire().await.err()),
         ("queue", queue.push("job").await.err()),
         ("queue", queue.try_pop().await.err()),
@@ -219,15 +226,20 @@ async fn two_teams_that_share_a_lock_see_each_other_and_can_request_its_release(
     let server = AuthServer::start().await;
     server.grant("a lock shared").await;
     server.grant("b lock shared").await;
-    let (a, b) = (server.session("a").await, server.session("b").await);
+    let (a, b) = (server.handle("a"), server.handle("b"));
     let guard = a.mutex("shared").lock().await?;
     let holder = b.mutex("shared").inspect().await?.holder;
     assert_eq!(holder.expect("a holder").label, "a");
     b.mutex("shared").request_release("please").await?;
     assert_eq!(guard.grant().on_revocation().await, "please");
-    assert!(a.client().renew(a.id().lease()).await?.is_some());
+    assert!(
+        a.client()
+            .renew(a.session().await?.id().lease())
+            .await?
+            .is_some()
+    );
     guard.release().await?;
-    a.close().await
+    a.shutdown().await
 }
 
 #[tokio::test]
@@ -236,46 +248,40 @@ async fn the_library_works_with_named_grants() -> Result<(), Error> {
     for grant in [
         "election e/1",
         "double-barrier d",
-        "cron c",
         "config settings",
         "group g",
         "service s",
     ] {
         server.grant(&format!("a {grant}")).await;
     }
-    let session = server.session("a").await;
-    let client = session.client().clone();
-    let session = Session::builder(&client).resume(session.detach()).await?;
+    let baton = server.handle("a");
+    let id = baton.session().await?.detach();
+    let baton = Baton::builder(baton.client()).resume(id).await?;
 
-    let leadership = session
-        .election("e/1")
-        .campaign_with_priority("v", 1)
-        .await?;
+    let leadership = baton.election("e/1").campaign_with_priority("v", 1).await?;
     leadership.proclaim("w").await?;
-    session.election("e/1").successors().await?;
+    baton.election("e/1").successors().await?;
 
-    let inside = session.double_barrier("d", 1, "me")?.enter().await;
+    let inside = baton.double_barrier("d", 1, "me")?.enter().await;
     inside.expect("the only member enters").leave().await?;
 
-    let run = session
-        .cron("c", Schedule::utc("* * * * * *")?)
-        .next()
-        .await?;
-    run.finish().await?;
+    let membership = baton.group("g")?.join("me", "").await?;
+    let registration = baton.service("s")?.register(Instance::new("a:1")).await?;
 
-    let _membership = Group::new(&client, "g")?.join("me", "").await?;
-    let _registration = Service::new(&client, "s")?
-        .register(Instance::new("a:1"))
-        .await?;
-
-    let transactions = session.transactions();
+    let transactions = baton.transactions();
     let write = transactions.run(async |txn| {
         txn.put("settings/size", "1");
-        Ok::<_, Error>(())
+        Ok(())
     });
     write.await?;
-    Config::<std::collections::BTreeMap<String, u32>>::open(&client, "settings/").await?;
-    session.close().await
+    baton
+        .config::<std::collections::BTreeMap<String, u32>>("settings/")
+        .open()
+        .await?;
+    membership.leave().await?;
+    registration.deregister().await?;
+    leadership.resign().await?;
+    baton.shutdown().await
 }
 
 #[tokio::test]
@@ -303,11 +309,14 @@ async fn a_team_cannot_read_or_disturb_the_session_of_another() -> Result<(), Er
     let server = AuthServer::start().await;
     server.grant("a lock of-a").await;
     server.grant("b lock of-b").await;
-    let (a, b) = (server.session("a").await, server.session("b").await);
+    let (a, b) = (server.handle("a"), server.handle("b"));
     let _guard = a.mutex("of-a").lock().await?;
     let sessions = "baton.recipes/sessions/";
-    let key = format!("{sessions}{}", a.id());
-    let (lease, own_lease) = (a.id().lease(), b.id().lease());
+    let key = format!("{sessions}{}", a.session().await?.id());
+    let (lease, own_lease) = (
+        a.session().await?.id().lease(),
+        b.session().await?.id().lease(),
+    );
     let client = b.client();
     let attempts = [
         client.get(Get::prefix(sessions)).await.err(),
@@ -342,17 +351,20 @@ async fn a_cron_job_without_permission_for_its_lock_is_refused_before_its_first_
 }
 
 #[tokio::test]
+async fn a_cron_job_runs_with_its_named_grant() {
+    let server = AuthServer::start().await;
+    server.grant("a cron c").await;
+    server.runs_cron_job().await;
+}
+
+#[tokio::test]
 async fn a_cron_job_runs_without_permission_for_its_record() {
     let server = AuthServer::start().await;
     server.grant("a cron c").await;
     server
         .ok("root", "role revoke-permission a baton.recipes/cron-info/c")
         .await;
-    let cron = server
-        .session("a")
-        .await
-        .cron("c", Schedule::utc("* * * * * *").unwrap());
-    cron.next().await.unwrap().finish().await.unwrap();
+    server.runs_cron_job().await;
 }
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 //! Error messages and timeouts when a server is suspended, unreachable or reset.
 
 use baton_proto::v1::GetOverviewRequest;
-use baton_recipes::Session;
+use baton_recipes::Baton;
 use baton_test_cluster::certificates::{Authority, Identity};
 use baton_test_cluster::process::{Cluster, poll_again};
 use baton_test_cluster::proxy::Mode;
@@ -66,8 +66,8 @@ async fn a_timeout_on_a_serving_cluster_is_no_outage() {
     tool.run(&member.address(), "barrier close closed", "")
         .await;
     let client = baton_client::Client::new([member.address()]).unwrap();
-    let session = Session::builder(&client).open().await.unwrap();
-    let _held = session.mutex("held").lock().await.unwrap();
+    let baton = Baton::builder(&client).build();
+    let _held = baton.mutex("held").lock().await.unwrap();
     for command in WAITS {
         let codes = exit_codes(&member.address(), &[command]).await;
         assert_eq!(codes, [Some(75)], "{command}");

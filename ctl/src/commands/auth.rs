@@ -2,12 +2,12 @@
 
 mod app;
 mod app_grant;
+mod password;
 mod recipe_grant;
 mod recipe_keys;
 
 use std::ffi::OsString;
 
-use baton_cli_common::bounded;
 use baton_client::{Client, prefix_end};
 use baton_proto::authpb;
 use baton_proto::etcdserverpb as pb;
@@ -16,10 +16,9 @@ use clap::{Args, Subcommand};
 
 use super::{bytes, is_refused_as, range_start, text};
 use crate::context::Context;
-use crate::error::{Failure, Result, unreadable_stdin};
+use crate::error::{Failure, Result};
 use crate::go;
 use crate::output::{self, Reply};
-use crate::terminal;
 pub use app::App;
 use recipe_grant::RecipeGrant;
 
@@ -133,7 +132,7 @@ pub enum User {
     Passwd {
         #[arg(hide = true)]
         arguments: Vec<OsString>,
-        /// Prompt for the password on the terminal; with =false, read it from standard input
+        /// Prompt for the password on the terminal; with =false, read it from standard input, as one line
         #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", default_value = "true", value_parser = go::parse_bool, action = clap::ArgAction::Set)]
         interactive: bool,
     },
@@ -157,7 +156,7 @@ pub enum User {
 pub struct UserAdd {
     #[arg(hide = true)]
     arguments: Vec<OsString>,
-    /// Prompt for the password on the terminal; with =false, read it from standard input
+    /// Prompt for the password on the terminal; with =false, read it from standard input, as one line
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", default_value = "true", value_parser = go::parse_bool, action = clap::ArgAction::Set)]
     interactive: bool,
     /// Password of the new user
@@ -198,7 +197,7 @@ impl UserAdd {
             }
             (name, password.to_owned())
         } else {
-            (name, new_password(name, self.interactive)?)
+            (name, password::ask(name, self.interactive)?)
         };
         let password = (!self.no_password).then_some(password);
         let response = context.client.user_add(name, password).await?;
@@ -206,27 +205,6 @@ impl UserAdd {
         let header = response.header.as_ref();
         context.output.print(&Reply::Done(header, text))
     }
-}
-
-/// Prompts for a password twice or, if not `interactive`, reads the first word of standard input.
-fn new_password(name: &str, interactive: bool) -> Result<String> {
-    if !interactive {
-        let line = bounded::read_line(std::io::stdin().lock(), bounded::BYTES_MAX)
-            .map_err(unreadable_stdin)?;
-        let line = std::io::read_to_string(&line[..])?;
-        let word = line.split_whitespace().next();
-        return Ok(word.unwrap_or_default().to_owned());
-    }
-    let password = terminal::prompt_secret(&format!("Password of {name}: "))?;
-    if password.is_empty() {
-        return Err(Failure::arguments("empty password"));
-    }
-    let again =
-        terminal::prompt_secret(&format!("Type password of {name} again for confirmation: "))?;
-    if password != again {
-        return Err(Failure::arguments("given passwords are different"));
-    }
-    Ok(password)
 }
 
 impl User {
@@ -269,7 +247,7 @@ impl User {
                     &arguments,
                     "user passwd command requires user name as its argument",
                 )?;
-                let password = new_password(name, interactive)?;
+                let password = password::ask(name, interactive)?;
                 let response = client.user_change_password(name, password).await?;
                 done(response.header.as_ref(), "Password updated".to_owned())
             }

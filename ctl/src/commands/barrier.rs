@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use baton_recipes::Barrier as Gate;
 use clap::Subcommand;
 
 use super::timeout::{Timeout, seconds};
@@ -48,7 +47,7 @@ pub enum Barrier {
 
 impl Barrier {
     pub async fn run(self, context: &Context) -> Result<()> {
-        let gate = |name: &str| Gate::new(&context.client, name).map_err(Failure::from);
+        let gate = |name: &str| context.handle().barrier(name).map_err(Failure::from);
         match self {
             Self::Close { name } => {
                 gate(&name)?.close().await?;

@@ -38,8 +38,8 @@ impl Counter {
             Self::Add { name, number } => (name, Some(*number)),
             Self::Get { name } => (name, None),
         };
-        let value = with_session(context, async |session| {
-            let counter = session.counter(name)?;
+        let value = with_session(context, async |baton| {
+            let counter = baton.counter(name)?;
             match number {
                 Some(number) => counter.add(number).await,
                 None => counter.get().await,

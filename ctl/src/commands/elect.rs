@@ -8,7 +8,7 @@ use baton_proto::v1 as pb;
 use baton_proto::v1::baton_client::BatonClient;
 use baton_proto::v1::hand_over_request::To;
 use baton_recipes::{
-    Election, Error, LeaderEvent, Leadership, LockStatus, Session, SessionId, Token,
+    Baton, Election, Error, LeaderEvent, Leadership, LockStatus, SessionId, Token,
 };
 use clap::Args;
 use futures_util::StreamExt;
@@ -16,7 +16,7 @@ use futures_util::StreamExt;
 use super::hold::blockers::{describe_waiter, session_of};
 use super::hold::{HAND_OVER, Holding, Wording};
 use super::inspect::Kind;
-use super::session::{Options, TEMPORARY_TTL, close_after};
+use super::session::{Options, Session, close_after};
 use super::timeout::Timeout;
 use super::{stray, text, verbs};
 use crate::context::Context;
@@ -188,13 +188,14 @@ impl Elect {
         let value = value.map_or_else(|| holding.session.label().to_owned(), str::to_owned);
         let held = match self.priority {
             priority if self.options.never_waits() => {
-                let tried = try_campaign(&holding.session.election(name), &value, priority).await;
+                let tried =
+                    try_campaign(&holding.session.baton.election(name), &value, priority).await;
                 holding.finish_try(tried).await?
             }
             Some(priority) => holding.wait_with_priority(&value, priority).await?,
             None => {
                 holding
-                    .wait(|it| Ok(it.session.election(name).campaign(&value)))
+                    .wait(|it| Ok(it.session.baton.election(name).campaign(&value)))
                     .await?
             }
         };
@@ -215,8 +216,8 @@ impl Elect {
             quiet: self.options.quiet,
         };
         let mut signals = Signals::new(false)?;
-        let session = Session::open(&context.client, self.options.ttl).await?;
-        let mut leaders = session.election(name).observe();
+        let session = Session::open(Baton::builder(&context.client).ttl(self.options.ttl)).await?;
+        let mut leaders = session.baton.election(name).observe();
         loop {
             let event = tokio::select! {
                 event = leaders.next() => event,
@@ -239,6 +240,7 @@ impl Elect {
                 Some(Ok(LeaderEvent::NoLeader { .. })) => {
                     reporter.report(format_args!("election {name:?} has no leader"));
                     let queue = session
+                        .baton
                         .election(name)
                         .candidates()
                         .await
@@ -260,7 +262,7 @@ impl Elect {
     async fn hand_over(&self, context: &Context, name: &str, value: &str) -> Result<()> {
         let mut signals = Signals::new(false)?;
         let timeout = Timeout::start(self.options.timeout.filter(|limit| !limit.is_zero()));
-        let opening = Session::open(&context.client, TEMPORARY_TTL);
+        let opening = Session::temporary(context);
         let session = timeout.prepare(opening).await?;
         let handing = self.hand_over_by(context, &session, name, value);
         let failed = format!("the leader of {name:?} has not handed over");
@@ -284,7 +286,7 @@ impl Elect {
         let reporter = Reporter {
             quiet: self.options.quiet,
         };
-        let election = session.election(name);
+        let election = session.baton.election(name);
         let mut changes = election.observe();
         let mut requested = None;
         loop {
@@ -315,6 +317,7 @@ impl Elect {
                     return force(context, name, leader.token, successor).await;
                 }
                 requested = session
+                    .baton
                     .mutex(name)
                     .request_release(&format!("{HAND_OVER}{successor}"))
                     .await?;

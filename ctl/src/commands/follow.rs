@@ -1,6 +1,6 @@
 //! `batonctl follow`: prints the values under a prefix after every change.
 
-use baton_recipes::{Cache, Snapshot};
+use baton_recipes::Snapshot;
 use baton_recipes_core::config::setting;
 use clap::Args;
 
@@ -30,7 +30,7 @@ pub struct Follow {
 impl Follow {
     pub async fn run(self, context: &Context) -> Result<()> {
         let mut signals = Signals::for_ignored_terminations()?;
-        let cache = Cache::open(&context.client, &self.prefix).await?;
+        let cache = context.handle().cache(&self.prefix).await?;
         let mut changes = cache.changes();
         loop {
             tokio::select! {

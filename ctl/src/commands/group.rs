@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;
 
-use baton_recipes::{Group as Named, MemberEvent};
+use baton_recipes::MemberEvent;
 use bytes::Bytes;
 use clap::{Args, Subcommand};
 use futures_util::FutureExt;
@@ -85,7 +85,7 @@ impl Group {
         match self {
             Self::Join(join) => join.run(context).await,
             Self::List { name } => {
-                let members = Named::new(&context.client, &name)?.list().await?;
+                let members = context.handle().group(&name)?.list().await?;
                 list(context, &name, members)
             }
             Self::Watch { name, changes } => watch(context, &name, changes).await,
@@ -96,7 +96,7 @@ impl Group {
 impl Join {
     async fn run(self, context: &Context) -> Result<()> {
         let reporter = Reporter { quiet: self.quiet };
-        let group = Named::new(&context.client, &self.name)?.ttl(self.ttl);
+        let group = context.handle().group(&self.name)?.ttl(self.ttl);
         let joining = async {
             let membership = group.join(&self.member, self.value.as_bytes()).await?;
             reporter.report(format_args!("{:?} joined {:?}", self.member, self.name));
@@ -121,6 +121,7 @@ fn print_changes(name: &str, is_snapshot: bool, events: Vec<MemberEvent>) -> Res
                 members.push((member, value));
             }
             MemberEvent::Left { member } => removed.push(member),
+            _ => {}
         }
     }
     json_line(|json| {
@@ -156,7 +157,7 @@ fn list(context: &Context, name: &str, members: BTreeMap<String, Bytes>) -> Resu
 
 async fn watch(context: &Context, name: &str, changes_only: bool) -> Result<()> {
     let mut signals = Signals::for_ignored_terminations()?;
-    let group = Named::new(&context.client, name)?;
+    let group = context.handle().group(name)?;
     let mut members = group.members().await?;
     let mut is_snapshot = true;
     loop {
@@ -171,14 +172,15 @@ async fn watch(context: &Context, name: &str, changes_only: bool) -> Result<()> 
             }
             continue;
         }
-        let lines = events.into_iter().map(|event| {
+        let lines = events.into_iter().filter_map(|event| {
             let (what, member, value) = match event {
                 MemberEvent::Joined { member, value } => ("joined", member, value),
                 MemberEvent::Updated { member, value } => ("updated", member, value),
                 MemberEvent::Left { member } => ("left", member, Bytes::new()),
+                _ => return None,
             };
             let line = format!("{what} {member} {}", String::from_utf8_lossy(&value));
-            format!("{}\n", on_one_line(line.trim_end()))
+            Some(format!("{}\n", on_one_line(line.trim_end())))
         });
         output::print(lines.collect::<String>())?;
     }

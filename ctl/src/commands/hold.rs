@@ -12,12 +12,12 @@ use std::time::Duration;
 
 use baton_client::Refusal;
 use baton_recipes::{
-    Error, Grant, Leadership, LossReason, MultiGuard, MutexGuard, Permit, ReadGuard, Session,
+    Error, Grant, Leadership, LossReason, MultiGuard, MutexGuard, Permit, ReadGuard,
 };
 use futures_util::TryFutureExt;
 
 use self::nesting::Wanted;
-use super::session::{self, Options};
+use super::session::{self, Options, Session};
 use super::timeout::Timeout;
 use crate::arguments::Program;
 use crate::context::Context;
@@ -191,7 +191,14 @@ impl<'a> Holding<'a> {
         let limit = self.context.flags.command_timeout;
         let released = tokio::time::timeout(limit, held.release()).await;
         // A hold that another client has just removed needs no manual release either.
-        if let Ok(Ok(_) | Err(Error::Lost(LossReason::Removed | LossReason::Revoked))) = released {
+        if let Ok(
+            Ok(_)
+            | Err(Error::Lost {
+                reason: LossReason::Removed | LossReason::Revoked,
+                ..
+            }),
+        ) = released
+        {
             self.reporter
                 .report(format_args!("{} {:?}", self.words.released, self.name));
             self.close().await;

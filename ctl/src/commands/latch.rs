@@ -61,11 +61,7 @@ pub struct LatchArgs {
 
 impl LatchArgs {
     fn latch(&self, context: &Context) -> Result<CountdownLatch> {
-        Ok(CountdownLatch::new(
-            &context.client,
-            &self.name,
-            self.count,
-        )?)
+        Ok(context.handle().countdown_latch(&self.name, self.count)?)
     }
 
     fn show(&self, context: &Context, missing: u32) -> Result<()> {
@@ -128,7 +124,7 @@ impl Latch {
             }
             Self::Reset { name } => {
                 // Resetting also deletes the stored count, so any count works here.
-                let latch = CountdownLatch::new(&context.client, &name, 1)?;
+                let latch = context.handle().countdown_latch(&name, 1)?;
                 let request = ResetLatchRequest {
                     latch: name.clone(),
                 };

@@ -227,13 +227,13 @@ impl Run {
         let only_try = self.only_try || self.options.never_waits();
         let held = if self.read {
             holding.wanted = Wanted::Shared(name.to_owned());
-            let lock = |it: &Holding<'_>| it.session.rw_lock(name);
+            let lock = |it: &Holding<'_>| it.session.baton.rw_lock(name);
             match only_try {
                 true => holding.finish_try(lock(&holding).try_read().await).await?,
                 false => holding.wait(|it| Ok(lock(it).read())).await?,
             }
         } else if self.and.is_empty() {
-            let mutex = |it: &Holding<'_>| it.session.mutex(name);
+            let mutex = |it: &Holding<'_>| it.session.baton.mutex(name);
             match only_try {
                 true => holding.finish_try(mutex(&holding).try_lock().await).await?,
                 false => holding.wait(|it| Ok(mutex(it).lock())).await?,
@@ -241,7 +241,7 @@ impl Run {
         } else {
             let names = self.and.iter().map(String::as_str).chain([name]);
             holding.wanted = Wanted::Exclusive(names.clone().map(str::to_owned).collect());
-            let all = |it: &Holding<'_>| it.session.multi_lock(names.clone());
+            let all = |it: &Holding<'_>| it.session.baton.multi_lock(names.clone());
             match only_try {
                 true => holding.finish_try(all(&holding).try_lock().await).await?,
                 false => holding.wait(|it| Ok(all(it).lock())).await?,

@@ -6,7 +6,7 @@ use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use baton_proto::v1::ForgetOnceRequest;
-use baton_recipes::{Grant, RunOnce, Session};
+use baton_recipes::{Grant, RunOnce};
 use baton_recipes_core::run_once;
 use bytes::Bytes;
 use clap::{Args, Subcommand};
@@ -17,7 +17,7 @@ use tokio::task::JoinHandle;
 
 use super::hold::nesting::{self, Wanted};
 use super::inspect::Kind;
-use super::session::{Options, close_after, with_session};
+use super::session::{Options, Session, close_after, with_session};
 use super::timeout::{Timeout, timed_out};
 use super::{text, verbs};
 use crate::arguments::name_and_command;
@@ -102,10 +102,8 @@ impl Once {
                 let request = ForgetOnceRequest { once: name.clone() };
                 let forgotten = context.administer(async |it| it.forget_once(request).await);
                 if forgotten.await?.is_none() {
-                    with_session(context, async |session| {
-                        session.run_once(&name)?.forget().await
-                    })
-                    .await?;
+                    with_session(context, async |baton| baton.run_once(&name)?.forget().await)
+                        .await?;
                 }
                 output::print_line(format!("{name} was reset and can run again"))
             }
@@ -114,9 +112,7 @@ impl Once {
 }
 
 pub async fn status(context: &Context, name: &str) -> Result<()> {
-    let result = with_session(context, async |session| {
-        session.run_once(name)?.result().await
-    });
+    let result = with_session(context, async |baton| baton.run_once(name)?.result().await);
     let result = result.await?;
     if context.output.is_json() {
         return json_line(|json| {
@@ -166,7 +162,7 @@ impl Run {
                     signal = terminations.end() => return Err(Failure::silent(exit_code_for(signal))),
                 },
             };
-            let done = match session.run_once(name) {
+            let done = match session.baton.run_once(name) {
                 Ok(once) => {
                     let waiting =
                         self.wait(&session, &once, command, &mut terminations, limit, &start);
@@ -232,12 +228,13 @@ impl Run {
         let work = async |grant| {
             has_started.set(true);
             start.notify.notify_one();
-            self.work(session, once.name(), command, grant, &mut signals)
-                .await
+            Ok(self
+                .work(session, once.name(), command, grant, &mut signals)
+                .await?)
         };
         let done = async {
             if !self.options.never_waits() {
-                return once.run(work).await;
+                return Ok(once.run(work).await?);
             }
             once.try_run(work).await?.ok_or_else(|| {
                 let text = format!("another client is running {:?}", once.name());

@@ -59,7 +59,9 @@ pub struct Rate {
 
 impl Rate {
     pub async fn run(self, context: &Context) -> Result<()> {
-        let mut limiter = RateLimiter::new(&context.client, &self.name, self.limit, self.per)?;
+        let mut limiter = context
+            .handle()
+            .rate_limiter(&self.name, self.limit, self.per)?;
         if let Some(burst) = self.burst {
             limiter = limiter.burst(burst);
         }
@@ -89,7 +91,7 @@ impl Rate {
             },
             None => Ok(limiter.acquire_many(self.permits).await?),
             Some(timeout) => match limiter.acquire_timeout(self.permits, timeout).await {
-                Err(Error::TimedOut(_)) => refused(&format!(
+                Err(Error::TimedOut { .. }) => refused(&format!(
                     "granted no permit within {}",
                     go::duration(timeout)
                 )),

@@ -3,14 +3,13 @@
 use std::ffi::OsString;
 
 use baton_proto::v1::SetLimitRequest;
-use baton_recipes::Session;
 use clap::{Args, Subcommand};
 
 use super::hold::blockers::DIAGNOSTICS_TIMEOUT;
 use super::hold::nesting::Wanted;
 use super::hold::{Held, Holding, Wording};
 use super::inspect::Kind;
-use super::session::{Options, TEMPORARY_TTL, with_session};
+use super::session::{Options, Session, with_session};
 use super::{text, verbs};
 use crate::arguments::name_and_command;
 use crate::context::Context;
@@ -108,8 +107,8 @@ impl Semaphore {
             Some(Action::Show { name }) => (name, None),
             Some(Action::Limit { name, limit }) => (name, Some(limit)),
         };
-        let session = Session::open(&context.client, TEMPORARY_TTL).await?;
-        let done = match session.semaphore(&name, limit.unwrap_or(1)) {
+        let session = Session::temporary(context).await?;
+        let done = match session.baton.semaphore(&name, limit.unwrap_or(1)) {
             Err(error) => Err(error.into()),
             Ok(semaphore) => match limit {
                 Some(limit) => set_limit(context, &semaphore, limit).await,
@@ -184,7 +183,7 @@ impl Run {
         let mut holding =
             Holding::open(context, &self.options, name, WORDING, command, &mut signals).await?;
         let open = |it: &mut Holding<'_>| -> Result<_> {
-            let semaphore = it.session.semaphore(name, self.limit.unwrap_or(1))?;
+            let semaphore = it.session.baton.semaphore(name, self.limit.unwrap_or(1))?;
             it.wanted = Wanted::Permits(semaphore.clone(), self.permits);
             Ok(semaphore)
         };

@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::time::Duration;
 
-use baton_recipes::{Instance, InstanceChange, Service as Named, Status};
+use baton_recipes::{Instance, InstanceChange, Status};
 use clap::{Args, Subcommand};
 use futures_util::FutureExt;
 
@@ -128,7 +128,7 @@ impl Service {
             Self::Register(register) => register.run(context).await,
             Self::List { name } => list(context, &name).await,
             Self::Pick { name } => {
-                let instances = Named::new(&context.client, &name)?.instances().await?;
+                let instances = context.handle().service(&name)?.instances().await?;
                 let instance = instances.pick().ok_or_else(|| {
                     Failure::new(
                         NOT_ACQUIRED,
@@ -153,7 +153,7 @@ impl Register {
         let mut instance = Instance::new(&self.address).weight(self.weight);
         instance.id = self.id.unwrap_or(instance.id);
         instance.metadata.extend(self.metadata);
-        let service = Named::new(&context.client, &self.name)?.ttl(self.ttl);
+        let service = context.handle().service(&self.name)?.ttl(self.ttl);
         let check = self.check.health_check(&self.address)?;
         let registering = async {
             let registration = match check {
@@ -172,7 +172,7 @@ impl Register {
 
 /// Drains or undrains every instance with the address `wanted`, or else the instance with that ID.
 async fn drain(context: &Context, name: &str, wanted: &str, undo: bool) -> Result<()> {
-    let service = Named::new(&context.client, name)?;
+    let service = context.handle().service(name)?;
     let all = service.list().await?;
     let is_shown = |it: &&Instance| it.address == wanted || on_one_line(&it.address) == wanted;
     let mut found: Vec<_> = all.iter().filter(is_shown).collect();
@@ -206,7 +206,7 @@ async fn drain(context: &Context, name: &str, wanted: &str, undo: bool) -> Resul
 }
 
 async fn list(context: &Context, name: &str) -> Result<()> {
-    let instances = Named::new(&context.client, name)?.list().await?;
+    let instances = context.handle().service(name)?.list().await?;
     if context.output.is_json() {
         return print_json(name, &instances);
     }
@@ -292,7 +292,7 @@ fn print_changes(changes: &[InstanceChange]) -> Result<()> {
 
 async fn watch(context: &Context, name: &str, changes_only: bool) -> Result<()> {
     let mut signals = Signals::for_ignored_terminations()?;
-    let service = Named::new(&context.client, name)?;
+    let service = context.handle().service(name)?;
     let watching = async {
         if context.output.is_json() && !changes_only {
             let mut instances = service.instances().await?;

@@ -1,10 +1,11 @@
 //! Session options of the recipe commands, and opening and closing a session.
 
 use std::ffi::OsString;
+use std::ops::Deref;
 use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;
 
-use baton_recipes::{Error, LossReason, Session, SessionBuilder, SessionState};
+use baton_recipes::{Baton, BatonBuilder, Error, LossReason, SessionState};
 use clap::Args;
 
 use super::timeout::{ALLOWANCE, seconds};
@@ -15,13 +16,47 @@ use crate::signals::{Signals, exit_code_for};
 use crate::supervise::Reporter;
 
 /// The TTL of a session that holds nothing.
-pub const TEMPORARY_TTL: Duration = Duration::from_secs(10);
+const TEMPORARY_TTL: Duration = Duration::from_secs(10);
 
 /// Upper bound on the default grace period.
 const DEFAULT_GRACE_MAX: Duration = Duration::from_secs(5);
 
 /// Pause before each attempt to replace a session, so that a cluster that is down is not flooded.
 const REOPEN_DELAY: Duration = Duration::from_millis(500);
+
+/// An open session, and the handle whose recipes end with it. The commands replace a lost session
+/// themselves, because they report that.
+#[derive(Clone, Debug)]
+pub struct Session {
+    pub baton: Baton,
+    view: baton_recipes::Session,
+}
+
+impl Deref for Session {
+    type Target = baton_recipes::Session;
+
+    fn deref(&self) -> &Self::Target {
+        &self.view
+    }
+}
+
+impl Session {
+    pub async fn open(builder: BatonBuilder) -> std::result::Result<Self, Error> {
+        let baton = builder.single_session().build();
+        let view = baton.session().await?;
+        Ok(Self { baton, view })
+    }
+
+    /// Opens a session that will hold nothing.
+    pub async fn temporary(context: &Context) -> std::result::Result<Self, Error> {
+        Self::open(Baton::builder(&context.client).ttl(TEMPORARY_TTL)).await
+    }
+
+    /// Revokes the lease. Drop all guards and grants first, because this waits for them.
+    pub async fn close(self) -> std::result::Result<(), Error> {
+        self.baton.shutdown().await
+    }
+}
 
 /// Options shared by all commands that acquire and hold something.
 #[derive(Args, Debug)]
@@ -52,9 +87,9 @@ pub struct Options {
 
 impl Options {
     /// Returns a builder for sessions with this TTL and label.
-    pub fn builder(&self, context: &Context, command: &[OsString]) -> SessionBuilder {
+    pub fn builder(&self, context: &Context, command: &[OsString]) -> BatonBuilder {
         let label = self.label.clone().unwrap_or_else(|| label(command));
-        Session::builder(&context.client).ttl(self.ttl).label(label)
+        Baton::builder(&context.client).ttl(self.ttl).label(label)
     }
 
     /// Opens a session with this TTL and label, and reports if the server raised the TTL.
@@ -63,7 +98,7 @@ impl Options {
         context: &Context,
         command: &[OsString],
     ) -> std::result::Result<Session, Error> {
-        let session = self.builder(context, command).open().await?;
+        let session = Session::open(self.builder(context, command)).await?;
         if session.ttl() > self.ttl {
             let reporter = Reporter { quiet: self.quiet };
             reporter.report(format_args!(
@@ -100,9 +135,7 @@ impl Options {
         let opening = async {
             loop {
                 tokio::time::sleep(REOPEN_DELAY).await;
-                match self
-                    .builder(context, command)
-                    .open()
+                match Session::open(self.builder(context, command))
                     .await
                     .map_err(Failure::from)
                 {
@@ -141,10 +174,10 @@ impl Options {
 /// Runs a request in a temporary session.
 pub async fn with_session<T>(
     context: &Context,
-    query: impl AsyncFnOnce(&Session) -> std::result::Result<T, Error>,
+    query: impl AsyncFnOnce(&Baton) -> std::result::Result<T, Error>,
 ) -> Result<T> {
-    let session = Session::open(&context.client, TEMPORARY_TTL).await?;
-    let response = query(&session).await;
+    let session = Session::temporary(context).await?;
+    let response = query(&session.baton).await;
     close(context, session).await;
     Ok(response?)
 }
@@ -166,7 +199,7 @@ pub async fn close_after<T>(context: &Context, session: Session, work: &Result<T
 
 /// Returns the default session label, such as `alice@web1 pid 4711: ./report.sh`.
 fn label(command: &[OsString]) -> String {
-    let mut label = Session::process_label();
+    let mut label = BatonBuilder::process_label();
     if !command.is_empty() {
         let words: Vec<_> = command
             .iter()

@@ -79,6 +79,9 @@ impl Txn {
     }
 }
 
+const TRUNCATED: &str = "EOF: nothing was run, because the input ends early. End each of the three \
+    lists (comparisons, success requests, failure requests) with an empty line, even the last one";
+
 /// Parses lines until an empty line.
 fn read_list<T>(
     input: &mut impl BufRead,
@@ -90,7 +93,7 @@ fn read_list<T>(
         let line = bounded::read_line(&mut *input, line_max).map_err(unreadable_stdin)?;
         // Even the last list needs its terminator, so that truncated input never runs as a partial transaction.
         if line.last() != Some(&b'\n') {
-            return Err(Failure::new(INVALID_INPUT, "EOF"));
+            return Err(Failure::new(INVALID_INPUT, TRUNCATED));
         }
         let line = String::from_utf8(line)
             .map_err(|_| Failure::new(INVALID_INPUT, "an input line is not valid UTF-8: save the file as UTF-8, not UTF-16 or a Windows code page"))?;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use baton_client::Client;
-use baton_recipes::{Instances, Service, Status};
+use baton_recipes::{Baton, Instances, Status};
 use baton_test_cluster::process::{Cluster, poll_again};
 use baton_test_cluster::programs::tool;
 use rustix::process::{Pid, Signal};
@@ -219,7 +219,9 @@ async fn a_rolling_deployment_loses_no_request_while_a_member_restarts() {
     };
     let scenario = async {
         let client = Client::new(urls).unwrap();
-        let mut instances = Service::new(&client, "s")
+        let mut instances = Baton::builder(&client)
+            .build()
+            .service("s")
             .unwrap()
             .instances()
             .await

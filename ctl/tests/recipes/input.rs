@@ -26,6 +26,48 @@ async fn a_transaction_may_have_a_byte_order_mark_and_crlf() {
 }
 
 #[tokio::test]
+async fn a_truncated_transaction_is_not_run_and_names_the_missing_line() {
+    let server = Server::start().await;
+    let output = Tool::batonctl()
+        .run(&server.address, "txn", "\nput k v\n\n")
+        .await;
+    assert_eq!(output.code, Some(3), "{output}");
+    assert!(output.err.contains("with an empty line"), "{output}");
+    assert_eq!(server.ok("get k").await.out, "");
+}
+
+#[tokio::test]
+async fn a_password_from_standard_input_is_kept_whole() {
+    let (server, tool) = (Server::start().await, Tool::batonctl());
+    server.ok("user add root:pw").await;
+    server.ok("auth enable").await;
+    let client = baton_client::Client::new([&server.address]).expect("a client");
+    for (verb, input, password) in [
+        ("add", "correct horse\n", "correct horse"),
+        (
+            "passwd",
+            "\u{feff} battery\tstaple \r\n",
+            " battery\tstaple ",
+        ),
+    ] {
+        let line = format!("--user=root:pw user {verb} u --interactive=false");
+        let output = tool.run(&server.address, &line, input).await;
+        assert_eq!(output.code, Some(0), "{output}");
+        client.authenticate("u", password).await.expect("a login");
+    }
+}
+
+#[tokio::test]
+async fn standard_input_without_exactly_one_password_is_refused() {
+    let (server, line) = (Server::start().await, "user add u --interactive=false");
+    for input in ["", "\n", "one\ntwo\n", "\ntwo\n"] {
+        let output = Tool::batonctl().run(&server.address, line, input).await;
+        assert!(output.err.contains("on one line"), "{input:?}: {output}");
+    }
+    assert_eq!(server.ok("user list").await.out, "");
+}
+
+#[tokio::test]
 async fn a_huge_file_is_refused_with_its_name_and_the_limit() {
     let server = Server::start().await;
     let file = tempfile::NamedTempFile::new().expect("a file");

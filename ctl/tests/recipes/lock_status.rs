@@ -5,7 +5,7 @@ use std::time::Duration;
 use baton_client::{Client, Put, Txn};
 use baton_proto::v1::baton_client::BatonClient;
 use baton_proto::v1::{LineRequest, WhyRequest, line_request, why_request};
-use baton_recipes::{LockStatus, Session};
+use baton_recipes::{Baton, LockStatus};
 use baton_test_cluster::process::Cluster;
 use serde_json::Value;
 
@@ -16,7 +16,7 @@ use crate::support::{Server, etcd};
 struct Queues {
     server: Server,
     client: Client,
-    sessions: Vec<Session>,
+    handles: Vec<Baton>,
 }
 
 impl Queues {
@@ -24,7 +24,7 @@ impl Queues {
         Self {
             client: Client::new([&server.address]).unwrap(),
             server,
-            sessions: Vec::new(),
+            handles: Vec::new(),
         }
     }
 
@@ -34,9 +34,10 @@ impl Queues {
 
     /// Opens a session with one key in each of these directories, and returns its ID.
     async fn join(&mut self, directories: &[&str]) -> String {
-        let session = Session::open(&self.client, Duration::from_secs(3600));
-        let session = session.await.unwrap();
-        let id = session.id();
+        let baton = Baton::builder(&self.client)
+            .ttl(Duration::from_secs(3600))
+            .build();
+        let id = baton.session().await.unwrap().id();
         let put = |directory: &&str| Put::new(format!("{directory}/{id}"), "").lease(id.lease());
         // A candidate's key is older than the leader's key that its election creates.
         let (candidacies, others): (Vec<_>, Vec<_>) = directories
@@ -46,7 +47,7 @@ impl Queues {
             let txn = directories.into_iter().map(put).fold(Txn::new(), Txn::then);
             self.client.txn(txn).await.unwrap();
         }
-        self.sessions.push(session);
+        self.handles.push(baton);
         id.to_string()
     }
 

@@ -19,7 +19,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::Baton;
 use crate::response::revision;
 use crate::retry::{Backoff, OUTAGE, is_transient};
-use crate::session::revoke;
+use crate::session::{HealthReporter, ShutdownDelay, revoke};
 use crate::timer::Alarm;
 
 /// How long to wait for the watch to deliver the events that preceded the deletion of the key.
@@ -98,6 +98,7 @@ pub(super) struct Keeper<C> {
     listing: watch::Sender<Listing>,
     /// Whether a problem has been logged, and its end has not.
     is_reported: bool,
+    health: HealthReporter,
     /// Callers to notify once the key is written.
     waiting: Vec<Reply>,
     alarm: Alarm,
@@ -108,6 +109,7 @@ pub(super) struct Keeper<C> {
 
 impl<C: Content> Keeper<C> {
     pub(super) fn new(
+        baton: &Baton,
         client: Client,
         key: String,
         what: String,
@@ -133,6 +135,7 @@ impl<C: Content> Keeper<C> {
             needs_write: true,
             listing,
             is_reported: false,
+            health: baton.health_reporter(),
             waiting: Vec::new(),
             alarm: Alarm::new(),
             backoff: Backoff::new(),
@@ -145,7 +148,7 @@ impl<C: Content> Keeper<C> {
     pub(super) async fn run(
         mut self,
         baton: Baton,
-        running: impl Send,
+        running: ShutdownDelay,
         mut commands: mpsc::UnboundedReceiver<Command<C>>,
     ) {
         let reply = loop {
@@ -166,6 +169,7 @@ impl<C: Content> Keeper<C> {
         };
         self.watcher = None;
         self.waiting.clear();
+        self.health.clear();
         self.set_listing(Listing::Closed);
         let over = BootInstant::now().plus(self.granted_ttl);
         let ended = match self.lease {
@@ -205,6 +209,7 @@ impl<C: Content> Keeper<C> {
             if self.written_lease.is_some() && !std::mem::replace(&mut self.is_reported, true) {
                 tracing::warn!(target: OUTAGE, "cannot keep {} registered ({error}); retrying", self.what);
             }
+            self.health.fail(error.clone().into());
             self.reply(&Err(error));
         }
         self.backoff.pause().await;
@@ -284,6 +289,7 @@ impl<C: Content> Keeper<C> {
         self.written_lease = Some(lease);
         self.sent = vec![value];
         self.needs_write = false;
+        self.health.clear();
         self.set_listed();
         self.reply(&Ok(()));
         Ok(())
@@ -304,6 +310,7 @@ impl<C: Content> Keeper<C> {
                     tracing::info!(target: OUTAGE, "{} is registered again", self.what);
                 }
                 self.backoff = Backoff::new();
+                self.health.clear();
                 let next = tokio::select! {
                     biased;
                     next = watcher.next() => next,

@@ -45,12 +45,9 @@ impl<C: Content> Presence<C> {
         content: C,
         ttl: Duration,
     ) -> Result<Self, Error> {
-        let running = baton.delay_shutdown();
-        if baton.is_closed() {
-            return Err(Error::lost(LossReason::Closed).naming(&key));
-        }
+        let running = baton.delay_shutdown().map_err(|error| error.naming(&key))?;
         let (commands, receiver) = mpsc::unbounded_channel();
-        let (keeper, listing) = Keeper::new(client.clone(), key.clone(), what, content, ttl);
+        let (keeper, listing) = Keeper::new(baton, client.clone(), key.clone(), what, content, ttl);
         let listing = AssertUnwindSafe(listing);
         let presence = Self {
             key,

@@ -150,7 +150,9 @@ impl ShardWorker {
         let named = |error: Error| error.naming(group.name());
         let enclosing = handler.enclosing.clone();
         enclosing.check().map_err(named)?;
-        let delay = group.baton.delay_shutdown();
+        let Ok(delay) = group.baton.delay_shutdown() else {
+            return Ok(());
+        };
         // Dropping the sender shuts the worker down.
         let (running, receiver) = watch::channel(());
         let (reply, response) = oneshot::channel();

@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 use tokio::time::Instant;
 
 use super::app_grant::Grant;
-use super::ensure_role;
+use super::{ensure_role, password};
 use crate::commands::{plain_name, random_secret};
 use crate::context::Context;
 use crate::env_file::{self, APPS_DIRECTORY, CA_FILE};
@@ -104,16 +104,7 @@ impl Add {
             ),
             (None, None) => return Ok(None),
         };
-        let password = text.trim_end_matches(['\r', '\n']);
-        if password.is_empty() || password.contains(['\r', '\n']) {
-            return Err(Failure::arguments(format!(
-                "{source} must contain a password, on one line"
-            )));
-        }
-        if let Some(warning) = baton_cli_common::text::padded_password_warning(password) {
-            print_stderr(format_args!("Warning: {source}: {warning}"));
-        }
-        Ok(Some(password.to_owned()))
+        password::only_line(&source, &text).map(Some)
     }
 
     /// Makes one attempt, and returns the grants that it made. Only a `given` password replaces that of an existing user.

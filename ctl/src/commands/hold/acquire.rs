@@ -44,7 +44,7 @@ impl<'a> Holding<'a> {
             let (enqueued, position) = oneshot::channel();
             // The whole queue is ahead of such a candidate.
             let _ = enqueued.send(Position(1));
-            let campaign = self.session.election(self.name).campaign(value);
+            let campaign = self.session.baton.election(self.name).campaign(value);
             match self.wait_for(campaign.priority(priority), position).await {
                 Ok(held) => return Ok(held),
                 Err(failure) => self.rejoin_after(failure).await?,
@@ -92,7 +92,7 @@ impl<'a> Holding<'a> {
                 biased;
                 held = &mut acquiring => return match held {
                     Ok(held) => Ok(self.report_acquired(held.into())),
-                    Err(Error::TimedOut(_)) => {
+                    Err(Error::TimedOut { .. }) => {
                         let waited = self.options.timeout.unwrap_or_default();
                         let blockers = self.blockers().await.unwrap_or_default();
                         self.close().await;
@@ -101,7 +101,7 @@ impl<'a> Holding<'a> {
                             self.words.what, self.name, go::duration(waited), blockers.text
                         )))
                     }
-                    Err(Error::Lost(reason)) => {
+                    Err(Error::Lost { reason, .. }) => {
                         let _ = tokio::time::timeout(CLEANUP_TIMEOUT, self.close()).await;
                         Err(Failure::new(NOT_ACQUIRED, format!(
                             "{} {:?} was not acquired, and the wait queue position was lost: {reason}",
@@ -127,6 +127,7 @@ impl<'a> Holding<'a> {
                     }
                 },
                 failure = &mut deadlock => {
+                    drop(acquiring);
                     self.close().await;
                     return Err(failure);
                 }
@@ -148,6 +149,7 @@ impl<'a> Holding<'a> {
                 }
                 signal = self.signals.end() => {
                     self.reporter.report(format_args!("gave up waiting for {} {:?}", self.words.what, self.name));
+                    drop(acquiring);
                     self.close().await;
                     return Err(Failure::silent(exit_code_for(signal)));
                 }

@@ -110,6 +110,7 @@ impl Holding<'_> {
             tokio::select! {
                 biased;
                 reason = &mut lost => {
+                    drop(requested);
                     self.release_quietly(held).await;
                     return Err(Failure::error(format!("session expired: {reason}")));
                 }
@@ -119,6 +120,7 @@ impl Holding<'_> {
                     report_renewals(self.reporter, state, &what, &mut in_jeopardy);
                 }
                 _ = self.signals.end() => {
+                    drop(requested);
                     self.release(held).await;
                     return Ok(());
                 }
@@ -126,12 +128,13 @@ impl Holding<'_> {
         }
     }
 
-    /// Reports release requests, and resolves with the first one to act on.
+    /// Reports release requests, and resolves with the first one to act on. The future owns `grant`,
+    /// so it delays the release until it has completed or is dropped.
     fn requested(&self, grant: Grant) -> impl Future<Output = Request> + Send + use<> {
         let Self {
             words, reporter, ..
         } = *self;
-        let (session, name) = (self.session.clone(), self.name.to_owned());
+        let (baton, name) = (self.session.baton.clone(), self.name.to_owned());
         let yields = self.yields;
         async move {
             // Earlier requests are still seen. The delay only saves short commands two RPCs.
@@ -145,7 +148,7 @@ impl Holding<'_> {
                     .and_then(|session| session.parse::<SessionId>().ok())
                     .filter(|_| words.kind == HoldKind::Lead);
                 if let Some(successor) = successor {
-                    if can_succeed(&session.election(&*name), successor).await {
+                    if can_succeed(&baton.election(&*name), successor).await {
                         return Request::HandOver(successor);
                     }
                     continue;
@@ -172,6 +175,7 @@ impl Holding<'_> {
             let limit = self.context.flags.command_timeout;
             let handed = tokio::time::timeout(limit, leadership.hand_over(to)).await;
             if matches!(handed, Ok(Ok(_))) {
+                drop(held);
                 self.close().await;
                 return format!("handed {what} over to session {to}");
             }

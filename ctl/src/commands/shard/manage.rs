@@ -57,7 +57,7 @@ impl Set {
         if let Some(delay) = self.rejoin_delay {
             config = config.rejoin_delay(delay);
         }
-        let group = ShardGroup::new(&context.client, &self.group)?;
+        let group = context.handle().shard_group(&self.group)?;
         let changed = group.configure(config).await.map_err(explain)?;
         let result = if changed { "updated" } else { "unchanged" };
         let text = format!("Shard group {} {result}", self.group);
@@ -70,7 +70,7 @@ impl Set {
 impl Drain {
     pub async fn run(self, context: &Context) -> Result<()> {
         let Worker { group, worker } = &self.target;
-        let group = ShardGroup::new(&context.client, group)?;
+        let group = context.handle().shard_group(group)?;
         let is_member = group.drain(worker).await.map_err(explain)?;
         if self.wait {
             let failed = format!("worker {worker:?} did not hand off its shards");
@@ -93,7 +93,7 @@ async fn handed_off(group: &ShardGroup, worker: &str) -> Result<()> {
 
 impl Worker {
     pub async fn undrain(self, context: &Context) -> Result<()> {
-        let group = ShardGroup::new(&context.client, &self.group)?;
+        let group = context.handle().shard_group(&self.group)?;
         let is_member = group.undrain(&self.worker).await.map_err(explain)?;
         self.print(context, false, "no longer drained", is_member)
     }
@@ -114,7 +114,7 @@ impl Worker {
 }
 
 pub async fn delete(context: &Context, name: &str) -> Result<()> {
-    let group = ShardGroup::new(&context.client, name)?;
+    let group = context.handle().shard_group(name)?;
     // The delete is idempotent, and its response does not say whether the group existed. This read only selects the message.
     let is_missing = match group.info().await {
         Ok(_) => false,

@@ -53,7 +53,7 @@ impl Show {
     }
 
     pub async fn run(self, context: &Context) -> Result<()> {
-        let group = ShardGroup::new(&context.client, &self.group)?;
+        let group = context.handle().shard_group(&self.group)?;
         let mut info = group.info().await.map_err(explain)?;
         if info.count > 0 {
             // Numeric order.
@@ -89,7 +89,7 @@ impl Show {
 
 impl Owner {
     pub async fn run(self, context: &Context) -> Result<()> {
-        let group = ShardGroup::new(&context.client, &self.group)?;
+        let group = context.handle().shard_group(&self.group)?;
         let key = self.application_key.unwrap_or_default();
         let (owner, what) = match &self.shard {
             Some(shard) => (group.owner(shard).await, format!("shard {shard:?}")),
@@ -108,7 +108,8 @@ impl Owner {
 }
 
 pub async fn list(context: &Context, is_wanted: &dyn Fn(&str) -> bool) -> Result<()> {
-    let mut names = ShardGroup::list(&context.client).await.map_err(explain)?;
+    let baton = context.handle();
+    let mut names = baton.shard_groups().await.map_err(explain)?;
     names.retain(|name| is_wanted(name));
     if context.output.is_json() {
         return json_line(|json| json.array(&names, |json, name| json.text(name)));
@@ -216,6 +217,7 @@ fn state_name(state: OwnershipState) -> &'static str {
         OwnershipState::Owned => "owned",
         OwnershipState::Releasing => "releasing",
         OwnershipState::Revoked => "revoked",
+        _ => "unknown",
     }
 }
 

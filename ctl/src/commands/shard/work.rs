@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::sync::Arc;
 use std::time::Duration;
 
-use baton_recipes::{Shard, ShardGroup};
+use baton_recipes::{Shard, anyhow};
 use baton_recipes_core::session::margin;
 use clap::Args;
 
@@ -103,7 +103,8 @@ impl Work {
         // The server rounds a shorter TTL up.
         let ttl = self.ttl.max(Duration::from_secs(1));
         let grace = options.grace_period(ttl - margin(ttl))?;
-        let group = ShardGroup::new(&context.client, &self.group)?;
+        let baton = options.builder(context, &self.command).build();
+        let group = baton.shard_group(&self.group)?;
         // The worker would wait for the cluster forever, even with a mistyped endpoint.
         group.create(self.shards.config()).await.map_err(explain)?;
         let mut worker = group
@@ -111,7 +112,6 @@ impl Work {
             .create(self.shards.config())
             .address(self.address.unwrap_or_default())
             .weight(self.weight)
-            .session(options.builder(context, &self.command))
             .stop_timeout(KILL_MARGIN);
         if let Some(id) = self.id {
             worker = worker.id(id);
@@ -131,18 +131,18 @@ impl Work {
             reporter,
             terminations: terminations.clone(),
         });
-        let shutdown = async {
+        let shutdown = async move {
             terminations.reach(1).await;
             reporter.report("shutting down: handing off all shards");
         };
-        let handler = move |shard| Arc::clone(&command).run(shard);
-        worker.run(handler, shutdown).await.map_err(explain)
+        let handler = async move |shard| command.run(shard).await.map_err(anyhow::Error::msg);
+        worker.until(shutdown).work(handler).await.map_err(explain)
     }
 }
 
 impl ShardCommand {
     /// Runs the command until it exits. The error describes an exit that was not asked for.
-    async fn run(self: Arc<Self>, shard: Shard) -> std::result::Result<(), String> {
+    async fn run(&self, shard: Shard) -> std::result::Result<(), String> {
         let (fence, reporter) = (shard.fence(), self.reporter);
         let what = format!("shard {:?}", shard.id());
         reporter.report(format_args!("acquired {what} with token {}", fence.token));

@@ -4,51 +4,47 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use baton_client::Client;
-use baton_recipes::{
-    self as recipes, Barrier, CountdownLatch, Failed, Group, LossReason, Service, Session,
-};
+use baton_recipes::{self as recipes, Baton, Failed, LossReason};
 
 use crate::conformance::driver::*;
 
 pub struct Library {
     client: Client,
     /// Sessions stay open until the test ends, so that closing one cannot hide a key that a recipe leaks.
-    sessions: Mutex<Vec<Session>>,
+    handles: Mutex<Vec<Baton>>,
 }
 
 impl Library {
     pub fn new(url: &str) -> Self {
-        let (client, sessions) = (Client::new([url]).unwrap(), Mutex::default());
-        Self { client, sessions }
+        let (client, handles) = (Client::new([url]).unwrap(), Mutex::default());
+        Self { client, handles }
     }
 
-    async fn session(&self) -> Result<Session, Error> {
-        let session = Session::builder(&self.client).ttl(TTL).label(LABEL);
-        let session = session.open().await?;
-        self.sessions.lock().unwrap().push(session.clone());
-        Ok(session)
+    /// Returns a handle that reports the end of its session, as the other interfaces do.
+    fn handle(&self) -> Baton {
+        let builder = Baton::builder(&self.client).ttl(TTL).label(LABEL);
+        let baton = builder.single_session().build();
+        self.handles.lock().unwrap().push(baton.clone());
+        baton
     }
 }
 
 impl From<recipes::Error> for Error {
     fn from(error: recipes::Error) -> Self {
         match error {
-            recipes::Error::TimedOut(_) => Self::NotAcquired,
-            recipes::Error::Lost(LossReason::Removed) => Self::Removed,
-            recipes::Error::Lost(LossReason::Revoked) => Self::Revoked,
+            recipes::Error::TimedOut { .. } => Self::NotAcquired,
+            recipes::Error::Lost {
+                reason: LossReason::Removed,
+                ..
+            } => Self::Removed,
+            recipes::Error::Lost {
+                reason: LossReason::Revoked,
+                ..
+            } => Self::Revoked,
             recipes::Error::Invalid(_) => Self::Invalid,
             recipes::Error::NoSuchHold { .. } => Self::NoSuchHold,
             recipes::Error::TooManyPermits { .. } => Self::TooManyPermits,
             recipes::Error::Full { .. } => Self::QueueFull,
-            error => Self::Other(error.to_string()),
-        }
-    }
-}
-
-impl From<baton_client::Error> for Error {
-    fn from(error: baton_client::Error) -> Self {
-        match error {
-            baton_client::Error::Invalid(_) => Self::Invalid,
             error => Self::Other(error.to_string()),
         }
     }
@@ -59,7 +55,7 @@ async fn run(work: Work, hold: &recipes::Grant) -> Result<Ending, Error> {
     (grant.token, grant.key) = (hold.token().revision(), hold.fence().key.clone());
     tokio::select! {
         ending = work.run(grant) => Ok(ending),
-        reason = hold.lost() => Err(recipes::Error::Lost(reason).into()),
+        reason = hold.lost() => Err(recipes::Error::Lost { name: hold.fence().name.clone(), reason }.into()),
     }
 }
 
@@ -110,17 +106,17 @@ impl Driver for Library {
                 guard.release().await?;
             }};
         }
-        let session = self.session().await?;
+        let baton = self.handle();
         match resource {
-            Resource::Lock => hold!(session.mutex(name), lock, try_lock),
-            Resource::SharedLock => hold!(session.rw_lock(name), read, try_read),
-            Resource::LockWith(other) => hold!(session.multi_lock([name, &other]), lock, try_lock),
+            Resource::Lock => hold!(baton.mutex(name), lock, try_lock),
+            Resource::SharedLock => hold!(baton.rw_lock(name), read, try_read),
+            Resource::LockWith(other) => hold!(baton.multi_lock([name, &other]), lock, try_lock),
             Resource::Permits(permits, limit) => {
-                let semaphore = session.semaphore(name, limit)?;
+                let semaphore = baton.semaphore(name, limit)?;
                 hold!(semaphore, acquire_many, try_acquire_many, permits);
             }
             Resource::Leadership(value, priority) => {
-                let election = session.election(name);
+                let election = baton.election(name);
                 let leadership = match (priority, timeout) {
                     (None, None) => election.campaign(value).await?,
                     (None, Some(timeout)) => election.campaign(value).timeout(timeout).await?,
@@ -130,19 +126,19 @@ impl Driver for Library {
                 run(work, leadership.grant()).await?;
                 leadership.resign().await?;
             }
-            Resource::Job => return run_job(session.queue(name)?, timeout, work).await,
+            Resource::Job => return run_job(baton.queue(name)?, timeout, work).await,
             Resource::RetriedJob(attempts, backoff) => {
-                let queue = session.queue(name)?.attempts(attempts);
+                let queue = baton.queue(name)?.attempts(attempts);
                 return run_job(queue.backoff(backoff, backoff), timeout, work).await;
             }
             Resource::Instance(address, zone) => {
                 let instance = recipes::Instance::new(address).metadata("zone", zone);
-                let registration = Service::new(&self.client, name)?.register(instance).await?;
+                let registration = baton.service(name)?.register(instance).await?;
                 work.run(Grant::default()).await;
                 registration.deregister().await?;
             }
             Resource::Member(member, value) => {
-                let membership = Group::new(&self.client, name)?.join(member, value).await?;
+                let membership = baton.group(name)?.join(member, value).await?;
                 work.run(Grant::default()).await;
                 membership.leave().await?;
             }
@@ -151,33 +147,33 @@ impl Driver for Library {
     }
 
     async fn call(&self, name: &str, call: Call) -> Reply {
-        let (client, session) = (&self.client, self.session().await?);
-        let (barrier, queue) = (Barrier::new(client, name), session.queue(name));
-        let latch = |count| CountdownLatch::new(client, name, count);
+        let baton = self.handle();
+        let (barrier, queue) = (baton.barrier(name), baton.queue(name));
+        let latch = |count| baton.countdown_latch(name, count);
         Ok(match call {
             Call::Tokens => {
-                let info = session.mutex(name).inspect().await?;
+                let info = baton.mutex(name).inspect().await?;
                 list(info.holder.iter().chain(&info.waiters).map(|it| it.token))
             }
             Call::ForceRelease(token) => {
                 let token = recipes::Token::from_revision(token).unwrap();
-                empty(session.mutex(name).force_release(token).await?)
+                empty(baton.mutex(name).force_release(token).await?)
             }
             Call::Semaphore => {
-                let info = session.semaphore(name, 1)?.inspect().await?;
+                let info = baton.semaphore(name, 1)?.inspect().await?;
                 let holders = info.holders.iter().map(|it| (true, it.permits));
                 let waiters = info.waiters.iter().map(|it| (false, it.permits));
                 semaphore_state(info.limit, holders.chain(waiters))
             }
-            Call::SetLimit(limit) => empty(session.semaphore(name, 1)?.set_limit(limit).await?),
+            Call::SetLimit(limit) => empty(baton.semaphore(name, 1)?.set_limit(limit).await?),
             Call::Candidates => {
-                let election = session.election(name);
+                let election = baton.election(name);
                 let (plain, ranked) = (election.candidates().await?, election.successors().await?);
                 let values = plain.iter().map(|it| text(&it.value));
                 list(values.chain(ranked.iter().map(|it| text(&it.value))))
             }
-            Call::Add(0) => session.counter(name)?.get().await?.to_string(),
-            Call::Add(amount) => session.counter(name)?.add(amount).await?.to_string(),
+            Call::Add(0) => baton.counter(name)?.get().await?.to_string(),
+            Call::Add(amount) => baton.counter(name)?.add(amount).await?.to_string(),
             Call::Arrive(who, count) => latch(count)?.arrive(who).await?.to_string(),
             Call::AwaitLatch(count) => empty(latch(count)?.wait().await?),
             Call::ResetLatch => empty(latch(1)?.reset().await?),
@@ -186,14 +182,14 @@ impl Driver for Library {
             Call::AwaitBarrier => empty(barrier?.wait().await?),
             Call::BarrierState => barrier_state(!barrier?.is_closed().await?),
             Call::Instances => {
-                let all = Service::new(client, name)?.instances().await?.all();
+                let all = baton.service(name)?.instances().await?.all();
                 list(
                     all.iter()
                         .map(|it| format!("{} {}", it.address, it.metadata["zone"])),
                 )
             }
             Call::Members => {
-                let mut members = Group::new(client, name)?.members().await?;
+                let mut members = baton.group(name)?.members().await?;
                 members.next().await;
                 let all = members.all().into_iter();
                 list(all.map(|(member, value)| format!("{member} {}", text(&value))))
@@ -218,8 +214,12 @@ impl Driver for Library {
                 job_counts([jobs.free, jobs.taken, jobs.delayed, jobs.behind, jobs.dead])
             }
             Call::DeadJobs => {
-                let jobs = queue?.dead_jobs(None, 100).await?.into_iter();
-                list(jobs.map(|it| format!("{} {} {}", text(&it.payload), it.attempts, it.reason)))
+                let dead = recipes::JobQuery::new(recipes::JobState::Dead);
+                let jobs = queue?.view().jobs(dead).await?.jobs.into_iter();
+                list(jobs.map(|it| {
+                    let reason = it.last_error.unwrap_or_default();
+                    format!("{} {} {reason}", text(&it.payload), it.attempts)
+                }))
             }
             Call::Revive(id) => queue?.revive([&id.parse().unwrap()]).await?.to_string(),
             Call::Discard(id) => queue?.discard([&id.parse().unwrap()]).await?.to_string(),
@@ -230,7 +230,8 @@ impl Driver for Library {
 
 impl Library {
     async fn manage(&self, name: &str, call: Call) -> Reply {
-        let queue = recipes::QueueView::new(&self.client, name)?;
+        let baton = self.handle();
+        let queue = baton.queue(name)?.view();
         let ids = |ids: Vec<String>| -> Vec<recipes::JobId> {
             ids.iter().map(|id| id.parse().unwrap()).collect()
         };
@@ -258,7 +259,7 @@ impl Library {
             Call::Pause => empty(queue.pause().await?),
             Call::Resume => empty(queue.resume().await?),
             Call::QueueStatus => {
-                let queues = recipes::QueueView::list(&self.client).await?;
+                let queues = baton.queues().await?;
                 queue_status(queues.iter().find(|it| it.name == name).map(|it| it.paused))
             }
             Call::Jobs(name) => {

@@ -1,14 +1,14 @@
 //! Scenarios for the names, repair, draining and watching of service instances and group members.
 
 use baton_proto::v1::{self as pb, baton_client::BatonClient, hold_request::What};
-use baton_recipes::{Service, Status};
+use baton_recipes::{Baton, Service, Status};
 use tonic::transport::Channel;
 
 use crate::conformance::driver::{Call::*, Error, Resource::*};
 use crate::conformance::harness::Test;
 
 fn service(t: &Test) -> Service {
-    Service::new(&t.store, &t.name).unwrap()
+    Baton::builder(&t.store).build().service(&t.name).unwrap()
 }
 
 async fn set_status(t: &Test, id: &str, status: Status) {

@@ -6,7 +6,7 @@ use baton_client::{Get, Put};
 use baton_proto::v1::{
     self as pb, baton_client::BatonClient, hold_request::What, hold_response::Event,
 };
-use baton_recipes::Session;
+use baton_recipes::Baton;
 
 use crate::conformance::driver::{Call::*, Error, Resource, Resource::*, TTL, list, text};
 use crate::conformance::harness::{Holder, Test};
@@ -306,8 +306,8 @@ scenarios! {
 
     async fn a_semaphore_handle_with_another_limit_returns_the_stored_limit(t: Test) {
         let _first = t.acquire(Permits(1, 2)).await;
-        let session = Session::builder(&t.store).ttl(TTL).open().await.unwrap();
-        let semaphore = session.semaphore(&t.name, 5).unwrap();
+        let baton = Baton::builder(&t.store).ttl(TTL).build();
+        let semaphore = baton.semaphore(&t.name, 5).unwrap();
         let _permit = semaphore.acquire().await.unwrap();
         assert_eq!(semaphore.limit().await.unwrap(), 2);
     }

@@ -1,7 +1,7 @@
 //! Scenarios for counters, latches, barriers, service discovery, groups and live configuration.
 
 use baton_client::Client;
-use baton_recipes::Cache;
+use baton_recipes::Baton;
 use baton_test_cluster::process::Cluster;
 use futures_util::future::join_all;
 
@@ -135,7 +135,7 @@ scenarios! {
             reset_while_following(&mut cluster, async || follow.line().await).await;
         } else {
             let client = Client::new([url]).unwrap();
-            let cache = Cache::open(&client, "c/").await.unwrap();
+            let cache = Baton::builder(&client).build().cache("c/").await.unwrap();
             let mut changes = cache.changes();
             let next = async || {
                 changes.next().await;
