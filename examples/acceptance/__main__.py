@@ -27,6 +27,11 @@ def commands(builds: Path) -> dict[str, list[str | Path]]:
     }
 
 
+def grants(name: str) -> list[str]:
+    queues = ["queue axum.mail"] if name == "axum" else []
+    return [f"lock {name}.export", f"election {name}.cleanup", *queues]
+
+
 async def outage(cluster: Cluster) -> None:
     await cluster.control("kill", "all")
     await asyncio.sleep(OUTAGE_SECONDS)
@@ -43,9 +48,7 @@ async def run(batond: Path, builds: Path, logs: Path) -> None:
         await asyncio.gather(*(service.works() for service in services))
 
     async with secure_cluster(batond, logs) as cluster, contextlib.AsyncExitStack() as cleanup:
-        users = {
-            name: await add_user(cluster, name, [f"lock {name}.export", f"election {name}.cleanup"]) for name in commands(builds)
-        }
+        users = {name: await add_user(cluster, name, grants(name)) for name in commands(builds)}
         for name, command in commands(builds).items():
             services.append(cleanup.enter_context(contextlib.closing(Service(name, command, logs, users[name]))))
         await survive("start")

@@ -26,7 +26,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     // The first holder resumes. By its local clock it may still hold the lock.
     match old.put("examples/balance", "90").await {
-        Err(error @ (Error::Stale { .. } | Error::Lost(_))) => {
+        Err(error @ (Error::Stale { .. } | Error::Lost { .. })) => {
             println!("its fenced write: {error}")
         }
         other => println!("its fenced write: {other:?}"),

@@ -4,13 +4,13 @@
 
 use std::time::Duration;
 
-use baton_recipes::{Baton, Error, SessionBuilder};
+use baton_recipes::{BatonBuilder, Error};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     // Two handles stand in for two processes.
-    let ann = Baton::new(SessionBuilder::from_env()?.label("ann"));
-    let bob = Baton::new(SessionBuilder::from_env()?.label("bob"));
+    let ann = BatonBuilder::from_env()?.label("ann").build();
+    let bob = BatonBuilder::from_env()?.label("bob").build();
 
     let guard = ann
         .mutex("examples/mutex")
@@ -32,7 +32,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .mutex("examples/mutex")
         .lock()
         .timeout(Duration::from_millis(200));
-    if let Err(error @ Error::TimedOut(_)) = impatient.await {
+    if let Err(error @ Error::TimedOut { .. }) = impatient.await {
         println!("bob waits for 200 ms: {error}");
     }
 

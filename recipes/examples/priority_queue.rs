@@ -2,7 +2,7 @@
 
 #![allow(clippy::print_stdout, reason = "an example prints its progress")]
 
-use baton_recipes::Queue;
+use baton_recipes::{NewJob, Queue};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -10,15 +10,17 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let queue = baton.queue("example-alarms")?;
 
     // Priority 0 goes first and 65535 last. A plain `push` uses `Queue::DEFAULT_PRIORITY`.
-    queue.push_with_priority("disk almost full", 2000).await?;
+    queue
+        .push(NewJob::new("disk almost full").priority(2000))
+        .await?;
     queue.push("certificate ends soon").await?;
-    queue.push_with_priority("site is down", 0).await?;
+    queue.push(NewJob::new("site is down").priority(0)).await?;
     queue.push("certificate ended").await?;
     println!(
         "four jobs; the default priority is {}",
         Queue::DEFAULT_PRIORITY
     );
-    if let Some(next) = queue.peek().await? {
+    if let Some(next) = queue.view().peek().await? {
         println!("next would be {:?}", next.payload);
     }
 

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use baton_recipes::{Baton, Get, Put, SessionBuilder};
+use baton_recipes::{BatonBuilder, Get, Put};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -18,20 +18,14 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
 
     // A worker claims the first job, and then its session ends.
-    let dying = Baton::new(SessionBuilder::from_env()?.label("dying"));
+    let dying = BatonBuilder::from_env()?.label("dying").build();
     let job = dying.queue("example-mails")?.pop().await?;
     println!(
         "a worker claimed {:?} with token {}",
         job.payload(),
         job.token()
     );
-    let info = queue.inspect().await?;
-    println!(
-        "{} jobs in the queue, {} of them claimed by {}",
-        info.jobs,
-        info.claims.len(),
-        info.claims[0].label
-    );
+    println!("the queue has {:?}", queue.view().counts().await?);
     client.revoke(job.fence().session.lease()).await?;
     println!("its session ended, so its result is rejected:");
     let late = job

@@ -1,23 +1,16 @@
-//! An explicit session: lease renewal, state changes, and resumption by another process.
-//!
-//! Only a transfer between processes needs one. The recipes of the handle manage their own session.
+//! A session: lease renewal, state changes, and resumption by another process.
 
 #![allow(clippy::print_stdout, reason = "an example prints its progress")]
 
 use std::time::Duration;
 
-use baton_recipes::SessionState;
+use baton_recipes::{BatonBuilder, SessionState};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let baton = baton_recipes::connect()?;
-
-    let session = baton
-        .builder()
-        .ttl(Duration::from_secs(3))
-        .label("example")
-        .open()
-        .await?;
+    let builder = BatonBuilder::from_env()?.label("example");
+    let baton = builder.ttl(Duration::from_secs(3)).build();
+    let session = baton.session().await?;
     println!(
         "session {} expires in {:?} unless it is renewed",
         session.id(),
@@ -34,7 +27,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         }
     }
 
-    let guard = session.mutex("examples/session").lock().await?;
+    let guard = baton.mutex("examples/session").lock().await?;
     println!("holds a lock with token {}", guard.token());
     // Detaching stops the renewals. The lock stays held on the server until the lease expires, unless a process resumes the
     // session.
@@ -44,16 +37,17 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         guard.lost().await
     );
 
-    let resumed = baton.builder().resume(id).await?;
+    let resumed = BatonBuilder::from_env()?.resume(id).await?;
     let again = resumed.mutex("examples/session").lock().await?;
+    let session = resumed.session().await?;
     println!(
         "resumed as {}: the same lock, with the same token {}",
-        resumed.label(),
+        session.label(),
         again.token()
     );
 
     // The session detects that another client has revoked its lease.
     baton.client().revoke(id.lease()).await?;
-    println!("lost: {}", resumed.lost().await);
+    println!("lost: {}", session.lost().await);
     Ok(())
 }

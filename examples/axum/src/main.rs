@@ -1,27 +1,36 @@
-//! An HTTP service that exports under a lock, and cleans up while it is the leader.
+//! An HTTP service that exports under a lock, queues and sends mails, and cleans up while it is the
+//! leader.
+
+mod work;
 
 use std::env;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
-use axum::{Router, routing::post};
-use baton_recipes::{Baton, Grant, Leadership};
+use axum::routing::{get, post};
+use baton_recipes::{ActiveJob, Baton, Error, Leadership, chaos};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
+
+type Response = Result<(), (StatusCode, String)>;
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt::init();
     let baton = baton_recipes::connect()?;
 
-    // A task keeps the leader running during the shutdown, so that it can stop in order.
+    // Tasks keep the leader and the worker running during the shutdown, so that they stop in order.
     let election = baton.election("axum.cleanup");
-    let candidate = tokio::spawn(async move { election.run(replica(), clean_up).await });
+    let candidate = tokio::spawn(async move { election.run(work::replica(), clean_up).await });
+    let worker = tokio::spawn(baton.queue("axum.mail")?.worker().work(send_mail));
+    // Both outlive any outage. They end early only if they cannot continue, as after a denial.
     let result = tokio::select! {
         served = serve(baton.clone()) => served,
         failed = candidate => failed?.map_err(Into::into),
+        failed = worker => failed?.map_err(Into::into),
     };
     baton.shutdown().await?;
     result
@@ -38,60 +47,55 @@ async fn serve(baton: Baton) -> anyhow::Result<()> {
     };
     let port = env::var("PORT").unwrap_or_else(|_| "8080".into());
     let listener = TcpListener::bind(format!("127.0.0.1:{port}")).await?;
-    let app = Router::new().route("/export", post(export));
+    let app = Router::new()
+        .route("/export", post(export))
+        .route("/mail", post(queue_mail))
+        .route("/health", get(health));
     let server = axum::serve(listener, app.with_state(baton));
     Ok(server.with_graceful_shutdown(stop).await?)
 }
 
-async fn export(State(baton): State<Baton>) -> Result<(), (StatusCode, String)> {
+async fn export(State(baton): State<Baton>) -> Response {
     let lock = baton.mutex("axum.export").lock();
     lock.timeout(Duration::from_secs(10))
         .with(async |held| {
-            work("export", &held).await;
+            // If the client hangs up, axum drops this future. The lock stays held until the
+            // blocking work has ended.
+            let grant = held.clone();
+            let export = held.spawn_blocking(move || work::exclusive("export", &grant));
+            anyhow::ensure!(export.await?, "the export was interrupted");
             Ok(())
         })
         .await
-        .map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string()))
+        .map_err(unavailable)
 }
 
-async fn clean_up(leadership: Arc<Leadership>) -> anyhow::Result<()> {
-    loop {
-        tokio::select! {
-            // A shutdown fires this signal, and cancels a leader that does not return in time.
-            _ = leadership.lost() => return Ok(()),
-            () = work("cleanup", &leadership) => {}
-        }
+async fn queue_mail(State(baton): State<Baton>, text: String) -> Response {
+    let queue = baton.queue("axum.mail").map_err(unavailable)?;
+    queue.push(text).await.map(drop).map_err(unavailable)
+}
+
+async fn health(State(baton): State<Baton>) -> Response {
+    baton.health().await.map_err(unavailable)
+}
+
+fn unavailable(error: Error) -> (StatusCode, String) {
+    (StatusCode::SERVICE_UNAVAILABLE, error.to_string())
+}
+
+async fn clean_up(leader: Arc<Leadership>) -> anyhow::Result<()> {
+    // A shutdown also fires the loss signal, which ends the work.
+    while leader.is_held() {
+        let term = leader.clone();
+        let cleanup = leader.spawn_blocking(move || work::exclusive("cleanup", &term));
+        cleanup.await?;
     }
+    Ok(())
 }
 
-/// Stands for a second of work that must not run in two places at once.
-async fn work(task: &str, held: &Grant) {
-    let journal = Journal { task, held };
-    journal.record("begin");
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    journal.record("commit");
-}
-
-/// Records the end of the work on drop, because losing a hold cancels its work.
-struct Journal<'a> {
-    task: &'a str,
-    held: &'a Grant,
-}
-
-impl Journal<'_> {
-    #[expect(clippy::print_stdout, reason = "the fault tests read these lines")]
-    fn record(&self, event: &str) {
-        let Self { task, held } = self;
-        println!("work {event} {task} {} {}", replica(), held.token());
-    }
-}
-
-impl Drop for Journal<'_> {
-    fn drop(&mut self) {
-        self.record("end");
-    }
-}
-
-fn replica() -> String {
-    env::var("REPLICA").unwrap_or_else(|_| "local".into())
+/// A job is delivered at least once, so its ID deduplicates the mail.
+async fn send_mail(job: ActiveJob) -> anyhow::Result<()> {
+    let send = work::send_once(job.id().to_string());
+    chaos::effect(job.fence(), "mail", send).await?;
+    Ok(())
 }

@@ -7,7 +7,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use baton_client::{Client, Delete, Txn};
-use baton_recipes::{Error, Fence, LockInfo, Name, Session, SessionManager};
+use baton_recipes::{Baton, BatonBuilder, Error, Fence, LockInfo, Name};
 use tempfile::TempDir;
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -82,10 +82,12 @@ impl TestServer {
         Client::new([&self.url]).expect("the URL was validated at the start")
     }
 
-    /// Returns a new [handle](baton_recipes::Baton) with its own client, as a separate process
+    /// Returns a new [handle](Baton) with its own client, as a separate process
     /// would have.
-    pub fn sessions(&self) -> SessionManager {
-        SessionManager::new(Session::builder(&self.client()).label(Session::process_label()))
+    pub fn sessions(&self) -> Baton {
+        Baton::builder(&self.client())
+            .label(BatonBuilder::process_label())
+            .build()
     }
 
     /// Force-releases a lock, permit or leadership, and returns whether it was still held. The
