@@ -9,10 +9,11 @@ mod push;
 mod wait;
 mod work;
 
-use baton_recipes::{DeadJob, JobId, Queue as Jobs, QueueCounts, QueueStatus, QueueView};
+use std::time::SystemTime;
+
+use baton_recipes::{JobId, JobInfo, JobQuery, JobState, QueueCounts, QueueStatus, QueueView};
 use clap::{Args, Subcommand};
 
-use super::session::with_session;
 use crate::context::Context;
 use crate::error::Result;
 use crate::output::{self, Column, json_line, table_or_columns};
@@ -76,7 +77,7 @@ pub struct Discard {
     /// Job IDs
     #[arg(required_unless_present = "all")]
     jobs: Vec<JobId>,
-    /// Delete all dead-lettered jobs
+    /// Delete all dead-lettered jobs. A job that waits for a deleted part is dead-lettered
     #[arg(long, conflicts_with = "jobs")]
     all: bool,
 }
@@ -105,36 +106,28 @@ impl Queue {
     }
 }
 
-/// Runs an operation on a queue in a temporary session.
-async fn with_queue<T>(
-    context: &Context,
-    name: &str,
-    operation: impl AsyncFnOnce(Jobs) -> std::result::Result<T, baton_recipes::Error>,
-) -> Result<T> {
-    with_session(context, async |session| {
-        operation(session.queue(name)?).await
-    })
-    .await
+fn view(context: &Context, name: &str) -> Result<QueueView> {
+    Ok(context.handle().queue(name)?.view())
 }
 
-async fn all_dead(
-    context: &Context,
-    name: &str,
-) -> std::result::Result<Vec<DeadJob>, baton_recipes::Error> {
-    let queue = QueueView::new(&context.client, name)?;
-    let mut all: Vec<DeadJob> = Vec::new();
+async fn all_jobs(queue: &QueueView, query: JobQuery) -> Result<Vec<JobInfo>> {
+    let (mut all, mut query) = (Vec::new(), query.limit(1000));
     loop {
-        let more = queue.dead_jobs(all.last().map(|job| &job.id), 100).await?;
-        if more.is_empty() {
-            return Ok(all);
+        let page = queue.jobs(query.clone()).await?;
+        all.extend(page.jobs);
+        match page.next {
+            Some(next) => query = query.after(next),
+            None => return Ok(all),
         }
-        all.extend(more);
     }
 }
 
 async fn dead(context: &Context, name: &str) -> Result<()> {
-    let dead = all_dead(context, name).await?;
-    let since = |job: &DeadJob| humantime::format_rfc3339_seconds(job.since).to_string();
+    let dead = all_jobs(&view(context, name)?, JobQuery::new(JobState::Dead)).await?;
+    let since = |job: &JobInfo| {
+        humantime::format_rfc3339_seconds(job.died.unwrap_or(SystemTime::UNIX_EPOCH)).to_string()
+    };
+    let reason = |job: &JobInfo| job.last_error.clone().unwrap_or_default();
     if context.output.is_json() {
         return json_line(|json| {
             json.array(&dead, |json, job| {
@@ -142,7 +135,7 @@ async fn dead(context: &Context, name: &str) -> Result<()> {
                     json.field("job").text(&job.id.to_string());
                     json.field("attempts").plain(job.attempts);
                     json.field("since").text(&since(job));
-                    json.field("reason").text(&job.reason);
+                    json.field("reason").text(&reason(job));
                     json.field("payload").base64(&job.payload);
                     if job.is_superseded {
                         json.field("superseded").plain(true);
@@ -164,21 +157,24 @@ async fn dead(context: &Context, name: &str) -> Result<()> {
         } else {
             ""
         };
-        vec![id, attempts, since(job), format!("{mark}{}", job.reason)]
+        vec![id, attempts, since(job), format!("{mark}{}", reason(job))]
     });
     table_or_columns(&context.output, &columns, cells.collect())
 }
 
 async fn list(context: &Context, name: &str) -> Result<()> {
-    let queue = QueueView::new(&context.client, name)?;
-    let (info, status) = (queue.inspect().await?, queue.status().await?);
+    let queue = view(context, name)?;
+    let status = queue.status().await?;
+    let claimed = all_jobs(&queue, JobQuery::new(JobState::Claimed).without_payloads()).await?;
+    let claims: Vec<_> = claimed.into_iter().filter_map(|job| job.claim).collect();
     let counts = status.counts;
+    let jobs = counts.free + counts.taken + counts.delayed + counts.behind;
     if context.output.is_json() {
         return json_line(|json| {
             json.object(|json| {
                 json.field("name").text(name);
-                json.field("jobs").plain(info.jobs);
-                json.field("claims").array(&info.claims, |json, claim| {
+                json.field("jobs").plain(jobs);
+                json.field("claims").array(&claims, |json, claim| {
                     json.object(|json| {
                         json.field("job").text(&claim.job.to_string());
                         json.field("session").text(&claim.session.to_string());
@@ -186,7 +182,7 @@ async fn list(context: &Context, name: &str) -> Result<()> {
                         json.text("label", &claim.label);
                     });
                 });
-                json.field("idle").plain(info.idle.len());
+                json.field("idle").plain(status.idle_workers);
                 json.field("delayed").plain(counts.delayed);
                 json.field("behind").plain(counts.behind);
                 json.field("dead").plain(counts.dead);
@@ -209,6 +205,8 @@ async fn list(context: &Context, name: &str) -> Result<()> {
                         json.field("name").text(&set.name);
                         json.field("parts").plain(set.parts);
                         json.field("dead").plain(set.dead);
+                        json.field("total").plain(set.total);
+                        json.field("finished").plain(set.finished);
                         json.field("waiting_job").text(&set.waiting_job.to_string());
                     });
                 });
@@ -218,9 +216,7 @@ async fn list(context: &Context, name: &str) -> Result<()> {
     if context.output.is_simple() {
         output::print(format!(
             "{} jobs, {} of them claimed, {} workers idle\n",
-            info.jobs,
-            info.claims.len(),
-            info.idle.len()
+            jobs, counts.taken, status.idle_workers
         ))?;
         let QueueCounts {
             delayed,
@@ -246,12 +242,12 @@ async fn list(context: &Context, name: &str) -> Result<()> {
         }
         if let Some(full) = &status.held_back_by {
             output::print(format!(
-                "held back by queue {full:?}, which is over its capacity\n"
+                "held back by queue {full:?}, which its follow-ups have filled\n"
             ))?;
         }
     }
     print_tenants_and_sets(context, &status)?;
-    if context.output.is_simple() && info.claims.is_empty() {
+    if context.output.is_simple() && claims.is_empty() {
         return Ok(());
     }
     let columns = [
@@ -260,8 +256,7 @@ async fn list(context: &Context, name: &str) -> Result<()> {
         Column::Text("SESSION"),
         Column::Text("WHO"),
     ];
-    let cells = info
-        .claims
+    let cells = claims
         .iter()
         .map(|claim| {
             vec![
@@ -294,10 +289,19 @@ fn print_tenants_and_sets(context: &Context, status: &QueueStatus) -> Result<()>
             Column::Number("PARTS LEFT"),
             Column::Number("DEAD"),
             Column::Text("WAITING JOB"),
+            Column::Number("FINISHED"),
+            Column::Number("TOTAL"),
         ];
         let rows = status.sets.iter().map(|set| {
             let (parts, dead) = (set.parts.to_string(), set.dead.to_string());
-            vec![set.name.clone(), parts, dead, set.waiting_job.to_string()]
+            vec![
+                set.name.clone(),
+                parts,
+                dead,
+                set.waiting_job.to_string(),
+                set.finished.to_string(),
+                set.total.to_string(),
+            ]
         });
         table_or_columns(&context.output, &columns, rows.collect())?;
     }

@@ -1,19 +1,22 @@
 //! `batonctl run`: runs a cron job on one of several machines.
 
+mod scheduler;
+mod zone;
+
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::time::Duration;
 
-use baton_recipes::{CronNotice, CronRun, Error, Missed, Schedule, Session};
+use baton_recipes::Error;
+use baton_recipes_core::cron::{Missed, Timetable, format_time};
 use baton_recipes_core::resource::{Kind, Resource};
 use clap::{Args, ValueEnum};
-use tokio::sync::mpsc;
 
-use super::hold::blockers::{DIAGNOSTICS_TIMEOUT, describe_waiter};
+pub use self::scheduler::now;
+use self::scheduler::{Claimed, Scheduler, is_denied};
 use super::hold::nesting::{self, Wanted};
-use super::session::Options;
-use super::stray;
+use super::session::{Options, Session};
 use crate::context::Context;
 use crate::error::{Failure, Result};
 use crate::signals::{Signals, exit_code_for};
@@ -84,8 +87,8 @@ impl From<CatchUp> for Missed {
     fn from(missed: CatchUp) -> Self {
         match missed {
             CatchUp::Skip => Self::Skip,
-            CatchUp::Last => Self::RunLast,
-            CatchUp::All => Self::RunAll,
+            CatchUp::Last => Self::Last,
+            CatchUp::All => Self::All,
         }
     }
 }
@@ -125,11 +128,7 @@ impl Run {
                 "run does not support --timeout: it waits indefinitely",
             ));
         }
-        let schedule = match &self.time_zone {
-            Some(zone) => Schedule::in_zone(&self.cron, zone)?,
-            None if self.local => Schedule::local(&self.cron)?,
-            None => Schedule::utc(&self.cron)?,
-        };
+        let schedule = self.timetable().map_err(Error::Invalid)?;
         // Only a warning, because the program may be installed before the first run.
         if !is_executable(Path::new(&self.command[0])) {
             let program = &self.command[0];
@@ -159,6 +158,19 @@ impl Run {
         }
     }
 
+    fn timetable(&self) -> std::result::Result<Timetable, String> {
+        let zone = self.time_zone.as_deref();
+        if zone.is_some_and(|it| it.trim().is_empty()) {
+            return Err("the time zone must not be empty".to_owned());
+        }
+        let mut timetable = Timetable::parse(&self.cron, zone.unwrap_or_default(), jiff::tz::db())?;
+        if self.local {
+            timetable = timetable.or_zone(zone::local_zone)?;
+        }
+        timetable.check_future(now().as_secs())?;
+        Ok(timetable)
+    }
+
     fn name(&self) -> String {
         let words = || {
             let words = self.command.iter().map(|word| word.as_bytes());
@@ -173,7 +185,7 @@ impl Run {
     async fn serve(
         &self,
         context: &Context,
-        schedule: &Schedule,
+        timetable: &Timetable,
         signals: &mut Signals,
         has_started: &mut bool,
     ) -> Failure {
@@ -189,11 +201,18 @@ impl Run {
             return failure;
         }
         *has_started = true;
-        let (notify, mut notices) = mpsc::unbounded_channel();
-        let cron = session
-            .cron(self.name(), schedule.clone())
-            .missed(self.missed.into())
-            .on_notice(move |notice| drop(notify.send(notice)));
+        let mut scheduler = Scheduler {
+            context,
+            session: &session,
+            name: self.name(),
+            timetable,
+            missed: self.missed.into(),
+            reporter: Reporter {
+                quiet: self.options.quiet,
+            },
+            may_record: None,
+            notice: String::new(),
+        };
         let ended = loop {
             let wait = nesting::Wait {
                 context,
@@ -202,8 +221,7 @@ impl Run {
                 what: format!("the lock of the cron job {:?}", self.name()),
             };
             let run = tokio::select! {
-                run = cron.next() => run,
-                () = self.report(context, &mut notices) => continue,
+                run = scheduler.next() => run,
                 failure = wait.deadlock() => break failure,
                 signal = signals.end() => break Failure::silent(exit_code_for(signal)),
             };
@@ -211,7 +229,7 @@ impl Run {
                 Ok(run) => run,
                 Err(error) => break self.explain(context, error),
             };
-            if let Err(failure) = self.run_once(context, &session, run, signals).await {
+            if let Err(failure) = self.run_once(&scheduler, run, signals).await {
                 break failure;
             }
             if let Some(signal) = signals.last_termination() {
@@ -222,35 +240,9 @@ impl Run {
         ended
     }
 
-    /// Prints why the job does not run, for as long as it is polled.
-    async fn report(&self, context: &Context, notices: &mut mpsc::UnboundedReceiver<CronNotice>) {
-        let name = self.name();
-        let usual = Reporter {
-            quiet: self.options.quiet,
-        };
-        while let Some(notice) = notices.recv().await {
-            let (reporter, text) = match &notice {
-                CronNotice::Blocked(holder) if holder.session.is_none() => {
-                    let about = tokio::time::timeout(
-                        DIAGNOSTICS_TIMEOUT,
-                        stray::about(context, &name, holder),
-                    );
-                    (ALWAYS, about.await.unwrap_or_else(|_| notice.to_string()))
-                }
-                CronNotice::Blocked(holder) => {
-                    let (who, token) = (describe_waiter(holder), holder.token);
-                    (usual, format!("its lock is held by {who} (token {token})"))
-                }
-                CronNotice::Skipped(_) => (usual, notice.to_string()),
-                _ => (ALWAYS, notice.to_string()),
-            };
-            reporter.report(format_args!("cron job {name:?}: {text}"));
-        }
-    }
-
     /// Names the job in a denial, also in that of its session.
     fn explain(&self, context: &Context, error: Error) -> Failure {
-        let is_denied = matches!(&error, Error::Client(error) if error.refusal().is_some_and(|it| it.is_permission_denied()));
+        let is_denied = is_denied(&error);
         let mut failure = Failure::from(error);
         if is_denied {
             let job = Resource::new(Kind::Cron, &self.name());
@@ -261,26 +253,23 @@ impl Run {
 
     async fn run_once(
         &self,
-        context: &Context,
-        session: &Session,
-        run: CronRun,
+        scheduler: &Scheduler<'_>,
+        run: Claimed,
         signals: &mut Signals,
     ) -> Result<()> {
-        let reporter = Reporter {
-            quiet: self.options.quiet,
-        };
-        let time = humantime::format_rfc3339_seconds(run.time()).to_string();
+        let (session, reporter, guard) = (scheduler.session, scheduler.reporter, &run.guard);
+        let time = format_time(run.time);
         reporter.report(format_args!(
             "starting the run scheduled for {time} with token {}",
-            run.token()
+            guard.token()
         ));
         let task = Task {
             command: &self.command,
             environment: vec![
                 ("BATON_CRON_TIME", time.clone()),
-                ("BATON_LOCK_KEY", run.fence().key.clone()),
-                ("BATON_FENCING_TOKEN", run.token().to_string()),
-                nesting::variable(&run),
+                ("BATON_LOCK_KEY", guard.fence().key.clone()),
+                ("BATON_FENCING_TOKEN", guard.token().to_string()),
+                nesting::variable(guard),
             ],
             grace: self.options.grace_period(session.remaining())?,
             time_limit: None,
@@ -292,20 +281,15 @@ impl Run {
             kind: HoldKind::Run,
             requested: Box::pin(std::future::pending()),
         };
-        let end = supervise::run(session, run.lost(), task, reporter, signals).await;
+        let end = supervise::run(session, guard.lost(), task, reporter, signals).await;
         let failure = match &end {
             Ok(Exit::Completed(0)) => None,
             Ok(Exit::Completed(code)) => Some(format!("failed with exit code {code}")),
             Ok(Exit::Stopped(reason)) => Some(format!("was stopped: {}", describe_loss(*reason))),
             Err(failure) => Some(format!("failed: {}", failure.text)),
         };
-        let finish = async {
-            match &failure {
-                None => run.finish().await,
-                Some(failure) => run.fail(&format!("the command {failure}")).await,
-            }
-        };
-        let _ = tokio::time::timeout(context.flags.command_timeout, finish).await;
+        let finish = scheduler.finish(run, failure.as_ref().map(|it| format!("the command {it}")));
+        let _ = tokio::time::timeout(scheduler.context.flags.command_timeout, finish).await;
         end?;
         let outcome = failure.as_deref().unwrap_or("finished");
         reporter.report(format_args!("the run scheduled for {time} {outcome}"));

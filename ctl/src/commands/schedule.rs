@@ -1,12 +1,14 @@
 //! `batonctl schedule`: manages the schedules that the server runs, and lists all cron jobs.
 
+use baton_client::{Client, Error, Get};
 use baton_proto::v1::schedule::{Content, Missed, Overlap};
 use baton_proto::v1::{self, ScheduleInfo};
-use baton_recipes_core::cron::format_time;
-use clap::{Args, Subcommand, ValueEnum};
+use baton_recipes_core::cron::{self, Record, format_time};
+use clap::builder::NonEmptyStringValueParser;
+use clap::{Args, Subcommand, ValueEnum, value_parser};
 use prost::Message;
 
-use super::run::CatchUp;
+use super::run::{CatchUp, now};
 use crate::context::Context;
 use crate::error::{Failure, Result};
 use crate::output::{self, Column, Format, Reply, json_line, table_or_columns};
@@ -53,7 +55,7 @@ pub struct Set {
     #[arg(long, value_name = "PATTERN")]
     cron: String,
     /// IANA time zone of the schedule, such as Europe/Berlin [default: UTC]
-    #[arg(long, aliases = ["timezone", "tz"], value_name = "ZONE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(long, aliases = ["timezone", "tz"], value_name = "ZONE", value_parser = NonEmptyStringValueParser::new())]
     time_zone: Option<String>,
     /// Payload of each job [default: empty]
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
@@ -61,9 +63,18 @@ pub struct Set {
     /// Priority of each job; 0 is the most urgent [default: 1000]
     #[arg(long, value_name = "N")]
     priority: Option<u16>,
-    /// Catch-up policy for ticks that pass while the cluster is down or the queue is full
-    #[arg(long, value_enum, default_value_t = CatchUp::Skip)]
-    missed: CatchUp,
+    /// Tenant of each job
+    #[arg(long, value_parser = NonEmptyStringValueParser::new())]
+    tenant: Option<String>,
+    /// Deduplication key of each job: a tick is skipped while the queue has a job with this key
+    #[arg(long, alias = "key", value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
+    unique: Option<String>,
+    /// Maximum number of attempts of each job [default: that of the worker or of the queue's policy]
+    #[arg(long, value_name = "NUMBER", value_parser = value_parser!(u32).range(1..))]
+    attempts: Option<u32>,
+    /// Catch-up policy for ticks that pass while the cluster is down [default: last]
+    #[arg(long, value_enum)]
+    missed: Option<CatchUp>,
     /// Policy for a tick whose previous job is still in the queue
     #[arg(long, value_enum, default_value_t = OnOverlap::Allow)]
     overlap: OnOverlap,
@@ -81,11 +92,11 @@ enum OnOverlap {
 
 impl From<Set> for v1::Schedule {
     fn from(set: Set) -> Self {
-        let missed = match set.missed {
+        let missed = set.missed.map(|missed| match missed {
             CatchUp::Skip => Missed::Skip,
             CatchUp::Last => Missed::Last,
             CatchUp::All => Missed::All,
-        };
+        });
         let overlap = match set.overlap {
             OnOverlap::Allow => Overlap::Allow,
             OnOverlap::Forbid => Overlap::Forbid,
@@ -98,9 +109,12 @@ impl From<Set> for v1::Schedule {
             time_zone: set.time_zone.unwrap_or_default(),
             content: set.payload.map(Content::Text),
             priority: set.priority.map(u32::from),
-            missed: missed.into(),
+            missed: missed.map(Into::into),
             overlap: overlap.into(),
             paused: None,
+            tenant: set.tenant.unwrap_or_default(),
+            key: set.unique.unwrap_or_default(),
+            attempts: set.attempts.unwrap_or_default(),
         }
     }
 }
@@ -157,7 +171,7 @@ pub async fn list(
     queue: Option<&str>,
     is_wanted: &dyn Fn(&str) -> bool,
 ) -> Result<()> {
-    let mut schedules = baton_recipes::list_schedules(&context.client, queue).await?;
+    let mut schedules = load(&context.client, queue).await?;
     schedules.retain(|info| info.schedule.as_ref().is_some_and(|it| is_wanted(&it.name)));
     match context.output.format() {
         Format::Json => json_line(|json| json.array(&schedules, write_json)),
@@ -181,6 +195,56 @@ pub async fn list(
             )
         }
     }
+}
+
+/// Reads the schedules of `queue`, or else all schedules and cron jobs. etcd has only cron jobs.
+pub async fn load(
+    client: &Client,
+    queue: Option<&str>,
+) -> std::result::Result<Vec<ScheduleInfo>, Error> {
+    if queue.is_none() && !client.has_baton_api().await? {
+        return cron_jobs(client).await;
+    }
+    let mut request = v1::ListSchedulesRequest {
+        queue: queue.unwrap_or_default().to_owned(),
+        ..v1::ListSchedulesRequest::default()
+    };
+    let mut schedules = Vec::new();
+    loop {
+        let page = client.schedules(request.clone()).await?;
+        schedules.extend(page.schedules);
+        if page.next.is_empty() {
+            return Ok(schedules);
+        }
+        request.after = page.next;
+    }
+}
+
+async fn cron_jobs(client: &Client) -> std::result::Result<Vec<ScheduleInfo>, Error> {
+    let mut jobs = Vec::new();
+    for job in client.get(Get::prefix(cron::PREFIX)).await?.kvs {
+        let name = String::from_utf8_lossy(&job.key[cron::PREFIX.len()..]);
+        let record = client
+            .get(Get::key(cron::record_key(&name)))
+            .await?
+            .kvs
+            .pop();
+        let record = Record::decode(&record.unwrap_or_default().value);
+        let mut is_running = false;
+        if let Some((key, token)) = record.holder() {
+            let holder = client.get(Get::key(key)).await?.kvs.pop();
+            is_running = holder.is_some_and(|holder| holder.create_revision == token);
+        }
+        jobs.push(cron::describe(
+            &name,
+            &job.value,
+            &record,
+            is_running,
+            now().as_secs(),
+            jiff::tz::db(),
+        ));
+    }
+    Ok(jobs)
 }
 
 fn next_run(info: &ScheduleInfo) -> String {
@@ -244,6 +308,9 @@ fn write_json(json: output::Value<'_>, info: &ScheduleInfo) {
             if let Some(priority) = schedule.priority {
                 json.field("priority").plain(priority);
             }
+            json.text("tenant", &schedule.tenant);
+            json.text("key", &schedule.key);
+            json.number("attempts", schedule.attempts.into());
             json.text("missed", schedule.missed().as_str_name());
             json.text("overlap", schedule.overlap().as_str_name());
             json.field("paused").plain(schedule.paused());

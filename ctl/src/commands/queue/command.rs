@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 
-use baton_recipes::{Failed, Job, LossReason, Queue, Session};
+use baton_recipes::{Failed, Job, LossReason, Queue};
 use bytes::Bytes;
 use clap::Args;
 use futures_util::future::BoxFuture;
@@ -12,7 +12,7 @@ use futures_util::{StreamExt, stream};
 use tokio::io::AsyncWriteExt;
 use tokio::net::unix::pipe;
 
-use crate::commands::session::Options;
+use crate::commands::session::{Options, Session};
 use crate::commands::timeout::{positive, seconds};
 use crate::error::Result;
 use crate::go;
@@ -23,7 +23,7 @@ use crate::supervisor::HoldKind;
 /// Options that override the queue's policy.
 #[derive(Args, Debug)]
 pub struct Overrides {
-    /// Maximum number of attempts, after which a job is dead-lettered [default: the queue's policy, or unlimited]
+    /// Maximum number of attempts, after which a job is dead-lettered [default: the queue's policy]
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
     attempts: Option<u32>,
     /// Approximate delay before a failed job is retried [default: the queue's policy, or exponential backoff from 1s]
@@ -38,7 +38,7 @@ pub struct Overrides {
 impl Overrides {
     /// Returns the queue with these options applied.
     pub fn queue(&self, session: &Session, name: &str) -> Result<Queue> {
-        let mut queue = session.queue(name)?;
+        let mut queue = session.baton.queue(name)?;
         if let Some(attempts) = self.attempts {
             queue = queue.attempts(attempts);
         }
@@ -150,6 +150,15 @@ fn environment(job: &Job) -> Vec<(&'static str, String)> {
     ] {
         let name = name.filter(|it| !it.contains('\0')).unwrap_or_default();
         environment.push((variable, name.to_owned()));
+    }
+    let batch = job.batch();
+    for (variable, count) in [
+        ("BATON_JOB_MAX_ATTEMPTS", job.max_attempts().map(u64::from)),
+        ("BATON_JOB_BATCH_TOTAL", batch.map(|it| it.total)),
+        ("BATON_JOB_BATCH_FINISHED", batch.map(|it| it.finished)),
+        ("BATON_JOB_BATCH_DEAD", batch.map(|it| it.dead)),
+    ] {
+        environment.push((variable, count.map(|it| it.to_string()).unwrap_or_default()));
     }
     let header = |name| headers.get(name).filter(|it| !it.contains('\0')).cloned();
     if let Some(parent) = header("traceparent") {

@@ -3,12 +3,12 @@
 use std::ffi::OsString;
 use std::future::pending;
 
-use baton_recipes::{Job, LossReason, Session};
+use baton_recipes::{Job, LossReason};
 use clap::Args;
 use tokio::time::timeout;
 
 use super::command::{COMPLETED, JobCommand, Overrides, RETURNED, describe, failure};
-use crate::commands::session::{Options, close_after};
+use crate::commands::session::{Options, Session, close_after};
 use crate::commands::timeout::{ALLOWANCE, Timeout};
 use crate::context::Context;
 use crate::error::{Failure, LOST, NOT_ACQUIRED, Result};
@@ -32,7 +32,9 @@ The command's environment has BATON_JOB_ID, BATON_JOB_QUEUE, BATON_JOB_ATTEMPT, 
 (for a scheduled job, its tick) and BATON_JOB_HEADERS (a JSON object). The headers traceparent,
 tracestate and baggage also become TRACEPARENT, TRACESTATE and BAGGAGE. With BATON_LOCK_KEY and
 BATON_FENCING_TOKEN, `batonctl put --fence` writes only while this worker still holds the claim.
-BATON_JOB_TENANT, BATON_JOB_PART_OF and BATON_JOB_AFTER are empty unless the push has set them."
+BATON_JOB_TENANT, BATON_JOB_PART_OF and BATON_JOB_AFTER are empty unless the push has set them.
+BATON_JOB_MAX_ATTEMPTS is empty if there is no limit. For a job that has waited for a set,
+BATON_JOB_BATCH_TOTAL, BATON_JOB_BATCH_FINISHED and BATON_JOB_BATCH_DEAD count the parts."
 )]
 pub struct Pop {
     /// Queue name

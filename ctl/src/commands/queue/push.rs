@@ -5,7 +5,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::time::{Duration, SystemTime};
 
 use baton_cli_common::bounded;
-use baton_recipes::{Error, NewJob, OnDuplicate, Pushed, Queue as Jobs, QueueView};
+use baton_recipes::{Error, NewJob, OnDuplicate, Pushed, Queue as Jobs, QueuePolicy};
 use clap::{Args, ValueEnum, value_parser};
 
 use super::wait::print_output;
@@ -46,6 +46,9 @@ pub struct Push {
     /// Block the job until all parts of this set have completed. Push the parts first
     #[arg(long, value_name = "SET")]
     after: Option<String>,
+    /// With --after, run the job once every part has completed or is dead-lettered
+    #[arg(long, requires = "after")]
+    allow_dead_parts: bool,
     /// Deduplication key: if the queue already has a job with this key, print that job's ID instead of adding another
     #[arg(long, value_name = "KEY")]
     unique: Option<String>,
@@ -67,7 +70,7 @@ pub struct Push {
     /// Maximum time to wait; the job stays in the queue [default: no limit]
     #[arg(long, value_name = "TIME", value_parser = seconds, requires = "wait")]
     timeout: Option<Duration>,
-    /// Fail if the push would leave more than this many jobs in the queue
+    /// Fail if the push would leave more than this many jobs in the queue, not counting follow-ups
     #[arg(long, value_name = "NUMBER")]
     capacity: Option<u64>,
     /// Enqueue each non-blank line of standard input as a separate job. Accepts CRLF, a byte order mark and UTF-16. Encode
@@ -93,9 +96,12 @@ fn header(text: &str) -> std::result::Result<(String, String), &'static str> {
 
 impl Push {
     pub async fn run(self, context: &Context) -> Result<()> {
-        let view = QueueView::new(&context.client, &self.name)?;
+        let view = super::view(context, &self.name)?;
         let policy = Timeout::start(self.timeout).prepare(view.policy());
-        if self.wait && policy.await?.completed_retention.is_none() {
+        let is_retained = |it: QueuePolicy| {
+            it.completed_retention.is_some() || it.unique_for.is_some() && self.unique.is_some()
+        };
+        if self.wait && !is_retained(policy.await?) {
             return Err(Failure::error(format!(
                 "--wait needs completed jobs, which queue {:?} does not retain: set --completed-retention with `batonctl queue \
                  policy`. No job was pushed",
@@ -118,8 +124,8 @@ impl Push {
             false => vec![job],
         };
         let jobs: Vec<NewJob> = jobs.into_iter().map(|job| self.new_job(&job)).collect();
-        let pushed = with_session(context, async |session| {
-            let mut queue = session.queue(&self.name)?;
+        let pushed = with_session(context, async |baton| {
+            let mut queue = baton.queue(&self.name)?;
             if let Some(max) = self.capacity {
                 queue = queue.capacity(max);
             }
@@ -154,6 +160,9 @@ impl Push {
         }
         if let Some(set) = &self.after {
             job = job.after(set);
+        }
+        if self.allow_dead_parts {
+            job = job.allow_dead_parts();
         }
         if let Some(key) = &self.unique {
             job = job.key(key);

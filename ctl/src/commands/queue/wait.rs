@@ -29,7 +29,7 @@ pub struct Wait {
 
 impl Wait {
     pub async fn run(self, context: &Context) -> Result<()> {
-        let queue = QueueView::new(&context.client, &self.name)?;
+        let queue = super::view(context, &self.name)?;
         // The wait itself would retry an unreachable endpoint forever.
         let check = context.require_baton("`queue wait`");
         Timeout::start(self.timeout).prepare(check).await?;

@@ -1,19 +1,18 @@
 //! `batonctl queue work`: a long-running worker that runs a command for each job.
 
-use std::convert::Infallible;
 use std::ffi::OsString;
 use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use baton_recipes::{ActiveJob, Job, LossReason, Session, Settled, Stop, Verdict, Worker};
+use baton_recipes::{ActiveJob, Job, LossReason, Settled, Stop, Verdict, Worker};
 use clap::{Args, value_parser};
 use tokio::time::sleep;
 
 use super::capture::capture;
 use super::command::{COMPLETED, JobCommand, Overrides, RETURNED, describe, failure};
 use crate::commands::script::check_executable;
-use crate::commands::session::{Options, close};
+use crate::commands::session::{Options, Session, close};
 use crate::commands::terminations::Terminations;
 use crate::commands::timeout::{positive, seconds};
 use crate::context::Context;
@@ -162,24 +161,23 @@ impl Work {
             saves_output: self.save_output,
             postpone: self.postpone,
         });
-        let handler = move |job| {
-            let handler = Arc::clone(&handler);
-            async move { Ok::<_, Infallible>(handler.handle(&job).await) }
-        };
-        let shutdown = async {
-            terminations.reach(1).await;
-            let grace = go::duration(self.grace);
+        let handler = async move |job: ActiveJob| Ok(handler.handle(&job).await);
+        let (first, second) = (terminations.clone(), terminations.clone());
+        let grace = go::duration(self.grace);
+        let shutdown = async move {
+            first.reach(1).await;
             reporter.report(format_args!(
                 "shutting down: running commands have {grace} to finish"
             ));
         };
+        let worker = worker
+            .until(shutdown)
+            .cutoff(async move { second.reach(2).await });
         reporter.report(match &self.names[..] {
             [name] => format!("waiting for jobs in queue {name:?}"),
             names => format!("waiting for jobs in {} queues", names.len()),
         });
-        Ok(worker
-            .run_with_cutoff(handler, shutdown, terminations.reach(2))
-            .await?)
+        Ok(worker.work(handler).await?)
     }
 
     /// Returns a worker for all queues.

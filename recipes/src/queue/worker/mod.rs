@@ -163,7 +163,9 @@ impl Worker {
     /// default is 2 s.
     ///
     /// Work that cannot be dropped, such as a blocking call, is then *abandoned*: the worker uses
-    /// its slot for the next job, but does not release its job before it ends.
+    /// its slot for the next job, but does not release its job before it ends. A Tokio runtime
+    /// waits for such work when it is dropped, so call [`std::process::exit`] after
+    /// [`Error::HungHandlers`].
     pub fn stop_timeout(mut self, limit: Duration) -> Self {
         self.stop_timeout = limit;
         self

@@ -187,10 +187,13 @@ impl Tasks {
             tasks.report(&job, verdict, None, operation).await;
             drop(running);
         });
-        match handlers > ABANDONED_MAX.max(self.concurrency) {
-            true => Err(Error::HungHandlers { queue, handlers }),
-            false => Ok(()),
+        if handlers <= ABANDONED_MAX.max(self.concurrency) {
+            return Ok(());
         }
+        // `main` prints its error only after the runtime has waited for the blocked threads.
+        let error = Error::HungHandlers { queue, handlers };
+        tracing::error!("{error}");
+        Err(error)
     }
 
     async fn report(

@@ -2,16 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use baton_proto::v1 as pb;
-use baton_recipes::{BulkChange, JobId, JobState, QueueCounts};
+use baton_recipes::{BulkChange, JobId, JobState};
 use clap::Args;
 
 use super::{Filter, job_count, state_parser, view};
-use crate::commands::queue::with_queue;
 use crate::context::Context;
 use crate::error::{Failure, Result};
 use crate::output::{self, json_line};
-use crate::progress::Progress;
+use crate::progress::waiting;
+
+/// Status line of a call whose duration grows with the number of jobs.
+const WAITING: &str = "waiting for the server";
 
 /// Delete jobs that have not completed
 #[derive(Args, Debug)]
@@ -43,6 +44,9 @@ pub struct RunNow {
 #[command(after_help = "\
 Jobs that are pushed, or change their state, while the command runs are kept.
 
+Deleting a part never makes its batch succeed: a job that waits for the part's set is dead-lettered,
+unless it is deleted too. To let a batch continue without a part, cancel or discard the part by ID.
+
 Examples:
   batonctl queue purge mails
   batonctl queue purge mails --state delayed,dead
@@ -59,15 +63,7 @@ pub struct Purge {
 
 impl Cancel {
     pub(super) async fn run(self, context: &Context) -> Result<()> {
-        let request = pb::CancelJobsRequest {
-            queue: self.name.clone(),
-            ids: ids(&self.jobs),
-        };
-        let response = context.administer_bulk(async |it| it.cancel_jobs(request).await);
-        let cancelled = match response.await? {
-            Some(response) => without(&self.jobs, response.skipped),
-            None => view(context, &self.name)?.cancel(&self.jobs).await?,
-        };
+        let cancelled = view(context, &self.name)?.cancel(&self.jobs).await?;
         let missing = format!("queue {:?} has no job", self.name);
         report(context, "cancelled", &self.jobs, &cancelled, &missing)
     }
@@ -75,29 +71,10 @@ impl Cancel {
 
 impl RunNow {
     pub(super) async fn run(self, context: &Context) -> Result<()> {
-        let request = pb::RunJobsNowRequest {
-            queue: self.name.clone(),
-            ids: ids(&self.jobs),
-        };
-        let response = context.administer_bulk(async |it| it.run_jobs_now(request).await);
-        let promoted = match response.await? {
-            Some(response) => without(&self.jobs, response.skipped),
-            None => view(context, &self.name)?.run_now(&self.jobs).await?,
-        };
+        let promoted = view(context, &self.name)?.run_now(&self.jobs).await?;
         let missing = format!("queue {:?} has no delayed job", self.name);
         report(context, "promoted", &self.jobs, &promoted, &missing)
     }
-}
-
-fn ids(jobs: &[JobId]) -> Vec<String> {
-    jobs.iter().map(JobId::to_string).collect()
-}
-
-/// Returns the distinct jobs that were not skipped.
-fn without(jobs: &[JobId], skipped: Vec<String>) -> Vec<JobId> {
-    let mut seen = BTreeSet::from_iter(skipped);
-    let changed = jobs.iter().filter(|id| seen.insert(id.to_string()));
-    changed.cloned().collect()
 }
 
 /// Prints how many jobs were changed, and fails with the message `missing` if any were skipped.
@@ -130,75 +107,26 @@ fn report(
 
 impl Purge {
     pub(super) async fn run(self, context: &Context) -> Result<()> {
-        let queue = view(context, &self.name)?;
-        let on_wire = |state: &JobState| {
-            pb::JobState::from_str_name(&state.to_string().to_uppercase()).unwrap_or_default()
-                as i32
-        };
-        let request = pb::PurgeQueueRequest {
-            queue: self.name.clone(),
-            states: self.state.iter().map(on_wire).collect(),
-            tenant: self.filter.tenant.clone().unwrap_or_default(),
-            set: self.filter.set.clone().unwrap_or_default(),
-        };
-        let response = context.administer_bulk(async |it| it.purge_queue(request).await);
-        let purged = match response.await? {
-            Some(response) => response.purged,
-            None => {
-                let total = self.selected(queue.counts().await?);
-                let purge = self
-                    .filter
-                    .tenant
-                    .iter()
-                    .fold(queue.purge(&self.state), BulkChange::tenant);
-                let purge = self.filter.set.iter().fold(purge, BulkChange::set);
-                count_with_progress(purge, "purged", total).await?
-            }
-        };
+        let purge = view(context, &self.name)?.purge(&self.state);
+        let purge = self.filter.tenant.iter().fold(purge, BulkChange::tenant);
+        let purge = self.filter.set.iter().fold(purge, BulkChange::set);
+        let purged = waiting(WAITING, purge.into_future()).await?;
         match context.output.is_json() {
             true => json_line(|json| json.object(|json| json.field("purged").plain(purged))),
             false => output::print(format!("{} purged\n", job_count(purged))),
         }
     }
-
-    fn selected(&self, counts: QueueCounts) -> u64 {
-        let all = [
-            counts.free,
-            counts.taken,
-            counts.delayed,
-            counts.behind,
-            counts.dead,
-            counts.completed,
-        ];
-        let is_selected = |state: &JobState| match self.state[..] {
-            [] => *state != JobState::Claimed,
-            _ => self.state.contains(state),
-        };
-        let selected = JobState::ALL
-            .iter()
-            .zip(all)
-            .filter(|(state, _)| is_selected(state));
-        selected.map(|(_, count)| count).sum()
-    }
 }
 
 /// Requeues dead jobs, or all of them if `jobs` is empty, and returns how many.
 pub async fn revive(context: &Context, name: &str, jobs: &[JobId], force: bool) -> Result<u64> {
-    let (queue, all) = (view(context, name)?, jobs.is_empty());
-    // Only for progress and the warning. A denial must come from the action, which is audited.
+    let (queue, all) = (context.handle().queue(name)?, jobs.is_empty());
+    // Only for the warning. A denial must come from the action, which is audited.
     let dead = queue.counts().await.map_or(0, |counts| counts.dead);
-    let request = pb::ReviveJobsRequest {
-        queue: name.to_owned(),
-        ids: ids(jobs),
-        all,
-        force,
-    };
-    let response = context.administer_bulk(async |it| it.revive_jobs(request).await);
-    let revived = match response.await? {
-        Some(response) => u64::from(response.revived),
-        None if all => count_with_progress(queue.revive_all(), "revived", dead).await?,
-        None if force => with_queue(context, name, async |it| it.force_revive(jobs).await).await?,
-        None => with_queue(context, name, async |it| it.revive(jobs).await).await?,
+    let revived = match (all, force) {
+        (true, _) => waiting(WAITING, queue.view().revive_all()).await?,
+        (false, true) => queue.force_revive(jobs).await?,
+        (false, false) => queue.revive(jobs).await?,
     };
     let requested = match all {
         true => dead,
@@ -217,32 +145,9 @@ pub async fn revive(context: &Context, name: &str, jobs: &[JobId], force: bool) 
 
 /// Deletes the given dead jobs, or all of them, and returns how many.
 pub async fn discard(context: &Context, name: &str, jobs: &[JobId], all: bool) -> Result<u64> {
-    let queue = view(context, name)?;
-    let request = pb::DiscardJobsRequest {
-        queue: name.to_owned(),
-        ids: ids(jobs),
-        all,
-    };
-    let response = context.administer_bulk(async |it| it.discard_jobs(request).await);
-    match response.await? {
-        Some(response) => Ok(response.discarded.into()),
-        None if all => {
-            count_with_progress(queue.discard_all(), "discarded", queue.counts().await?.dead).await
-        }
-        None => with_queue(context, name, async |it| it.discard(jobs).await).await,
-    }
-}
-
-/// Runs a change of about `total` jobs with a progress line, and returns the number of changed jobs.
-async fn count_with_progress(
-    mut change: BulkChange,
-    verb: &'static str,
-    total: u64,
-) -> Result<u64> {
-    let (mut progress, mut count) = (Progress::new(verb, total), 0);
-    while let Some(batch) = change.next_batch().await? {
-        progress.add(batch);
-        count += batch;
-    }
-    Ok(count)
+    let queue = context.handle().queue(name)?;
+    Ok(match all {
+        true => waiting(WAITING, queue.view().discard_all()).await?,
+        false => queue.discard(jobs).await?,
+    })
 }

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
+use baton_client::Reason;
 use baton_proto::v1::ExtendJobRequest;
-use baton_proto::v1::baton_client::BatonClient;
 use baton_recipes::{JobId, SessionId};
 use clap::{Args, value_parser};
-use tonic::{Code, Status};
 
 use super::view;
 use crate::commands::timeout::seconds;
@@ -64,15 +63,11 @@ impl Extend {
             fencing_token,
             time_limit_ms: self.time_limit.unwrap_or_default(),
         };
-        let mut baton = BatonClient::new(context.client.raw().await?);
-        let response =
-            tokio::time::timeout(context.flags.command_timeout, baton.extend_job(request));
-        let response = response.await.map_err(|_| {
-            Failure::error("the request timed out: the job may or may not have been extended")
+        let response = context.client.extend_job(&request).await;
+        let response = response.map_err(|error| match error.refusal() {
+            Some(refusal) if refusal.has_reason(Reason::NotHeld) => self.not_claimed(),
+            _ => error.into(),
         })?;
-        let response = response
-            .map_err(|status| self.failure(&status))?
-            .into_inner();
         if context.output.is_json() {
             return json_line(|json| {
                 json.object(|json| {
@@ -96,14 +91,5 @@ impl Extend {
             LOST,
             format!("job {job} of queue {name:?} is not claimed{token}"),
         )
-    }
-
-    fn failure(&self, status: &Status) -> Failure {
-        match status.code() {
-            Code::FailedPrecondition if status.message().contains("fencing token") => {
-                self.not_claimed()
-            }
-            _ => Failure::error(status.message()),
-        }
     }
 }

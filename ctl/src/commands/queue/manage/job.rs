@@ -82,6 +82,11 @@ fn fields(job: &JobInfo) -> impl Iterator<Item = (&'static str, String)> {
         ("Part of", job.part_of.clone()),
         ("After", job.after.clone()),
         (
+            "Parts",
+            job.batch
+                .map(|it| format!("{} of {} finished, {} dead", it.finished, it.total, it.dead)),
+        ),
+        (
             "Superseded",
             job.is_superseded
                 .then(|| "a newer job with its key was pushed".to_owned()),
@@ -178,6 +183,13 @@ pub(super) fn write_json(json: Value<'_>, job: &JobInfo) {
             if let Some(number) = number {
                 json.field(name).plain(number);
             }
+        }
+        if let Some(batch) = job.batch {
+            json.field("batch").object(|json| {
+                json.field("total").plain(batch.total);
+                json.field("finished").plain(batch.finished);
+                json.field("dead").plain(batch.dead);
+            });
         }
         if job.is_superseded {
             json.field("superseded").plain(true);

@@ -1,6 +1,6 @@
 //! `batonctl queue jobs`: lists jobs without claiming them.
 
-use baton_recipes::{JobInfo, JobQuery, JobState};
+use baton_recipes::{JobInfo, JobQuery, JobState, QueueView};
 use bytes::Bytes;
 use clap::Args;
 
@@ -41,10 +41,11 @@ pub struct Jobs {
 
 impl Jobs {
     pub(super) async fn run(self, context: &Context) -> Result<()> {
+        let queue = view(context, &self.name)?;
         let is_selected = |state: &&JobState| self.state.is_empty() || self.state.contains(state);
         let (mut jobs, mut truncated) = (Vec::new(), Vec::new());
         for state in JobState::ALL.iter().filter(is_selected) {
-            if self.read(context, *state, &mut jobs).await? {
+            if self.read(context, &queue, *state, &mut jobs).await? {
                 truncated.push(state);
             }
         }
@@ -76,19 +77,18 @@ impl Jobs {
     async fn read(
         &self,
         context: &Context,
+        queue: &QueueView,
         state: JobState,
         jobs: &mut Vec<JobInfo>,
     ) -> Result<bool> {
-        let queue = view(context, &self.name)?;
         let mut left = if self.limit == 0 {
             u32::MAX
         } else {
             self.limit
         };
-        let mut query = JobQuery::new(state)
-            .error(self.error.as_deref().unwrap_or_default())
-            .tenant(self.filter.tenant.as_deref().unwrap_or_default())
-            .set(self.filter.set.as_deref().unwrap_or_default());
+        let query = JobQuery::new(state).error(self.error.as_deref().unwrap_or_default());
+        let query = self.filter.tenant.iter().fold(query, JobQuery::tenant);
+        let mut query = self.filter.set.iter().fold(query, JobQuery::set);
         loop {
             let page = queue.jobs(query.clone().limit(left)).await?;
             for mut job in page.jobs {

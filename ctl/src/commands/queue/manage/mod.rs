@@ -7,11 +7,12 @@ mod jobs;
 mod policy;
 mod queues;
 
-use baton_recipes::{JobState, QueueView};
+use baton_recipes::JobState;
 use clap::Subcommand;
 use clap::builder::NonEmptyStringValueParser;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 
+use super::view;
 use crate::context::Context;
 use crate::error::Result;
 
@@ -53,10 +54,6 @@ impl Manage {
             Self::Extend(extend) => extend.run(context).await,
         }
     }
-}
-
-fn view(context: &Context, name: &str) -> Result<QueueView> {
-    Ok(QueueView::new(&context.client, name)?)
 }
 
 fn state_parser() -> impl TypedValueParser<Value = JobState> {

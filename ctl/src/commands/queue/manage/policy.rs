@@ -4,12 +4,16 @@ use std::time::Duration;
 
 use baton_proto::v1 as pb;
 use baton_recipes::QueuePolicy;
+use baton_recipes_core::job_queue::policy::{
+    DEFAULT_ATTEMPTS, DEFAULT_BACKOFF_MAX_MS, DEFAULT_BACKOFF_MS, DEFAULT_JITTER_PERCENT,
+    DEFAULT_RATE_PERIOD_MS,
+};
 use clap::{Args, ValueEnum, value_parser};
 
 use super::view;
 use crate::commands::timeout::seconds;
 use crate::context::Context;
-use crate::error::Result;
+use crate::error::{Failure, Result};
 use crate::go;
 use crate::output::Value;
 use crate::output::{Column, json_line, table_or_columns};
@@ -35,7 +39,7 @@ pub struct Policy {
 
 #[derive(Args, Debug, Default, PartialEq)]
 struct Changes {
-    /// Maximum attempts per job, after which the job is dead-lettered
+    /// Maximum attempts per job, after which the job is dead-lettered; 0 for unlimited
     #[arg(long, value_name = "NUMBER", alias = "max-attempts")]
     attempts: Option<u32>,
     /// Retry backoff after the first attempt, which doubles with each further attempt
@@ -50,7 +54,7 @@ struct Changes {
     /// Time limit (visibility timeout): how long a worker may hold a job without extending its claim
     #[arg(long, value_name = "TIME", value_parser = seconds, alias = "visibility-timeout")]
     time_limit: Option<Duration>,
-    /// Maximum number of jobs, not counting dead-lettered ones
+    /// Maximum number of directly pushed jobs that are not dead-lettered. Follow-ups beyond this number hold back their source
     #[arg(long, value_name = "NUMBER")]
     capacity: Option<u64>,
     /// How long a dead-lettered job is kept
@@ -65,6 +69,9 @@ struct Changes {
     /// How long an acknowledged job and its output are kept
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     completed_retention: Option<Duration>,
+    /// How long the deduplication key of an acknowledged job stays in use
+    #[arg(long, value_name = "TIME", value_parser = seconds)]
+    unique_for: Option<Duration>,
     /// Maximum number of claims per --rate-period, across all workers
     #[arg(long, value_name = "NUMBER")]
     rate_limit: Option<u32>,
@@ -97,6 +104,7 @@ enum Setting {
     Concurrency,
     TenantConcurrency,
     CompletedRetention,
+    UniqueFor,
     RateLimit,
     RatePeriod,
 }
@@ -104,10 +112,14 @@ enum Setting {
 impl Policy {
     pub(super) async fn run(self, context: &Context) -> Result<()> {
         let queue = view(context, &self.name)?;
-        let policy = match self.changes == Changes::default() || self.set_on_server(context).await?
-        {
+        let policy = match self.changes == Changes::default() {
             true => queue.policy().await?,
-            false => queue.update_policy(|it| self.changes.apply(it)).await?,
+            false => {
+                let (changed, unset) = self.changes.to_proto()?;
+                queue
+                    .send_policy(changed, unset, self.changes.reset)
+                    .await?
+            }
         };
         if context.output.is_json() {
             return json_line(|json| write_json(json, &policy));
@@ -115,20 +127,11 @@ impl Policy {
         let columns = ["SETTING", "VALUE"].map(Column::Text);
         table_or_columns(&context.output, &columns, rows(&policy))
     }
-
-    /// Returns whether the server has applied the changes.
-    async fn set_on_server(&self, context: &Context) -> Result<bool> {
-        let Some(request) = self.changes.request(&self.name) else {
-            return Ok(false);
-        };
-        let response = context.administer(async |it| it.set_queue_policy(request).await);
-        Ok(response.await?.is_some())
-    }
 }
 
 impl Changes {
-    /// Returns `None` if a value is too large for its field.
-    fn request(&self, queue: &str) -> Option<pb::SetQueuePolicyRequest> {
+    /// Returns the settings to change, and the names of those to unset.
+    fn to_proto(&self) -> Result<(pb::QueuePolicy, Vec<String>)> {
         let (mut policy, mut unset) = (pb::QueuePolicy::default(), Vec::new());
         macro_rules! set {
             ($($setting:ident: $field:ident = $value:expr),*) => {$(
@@ -142,92 +145,76 @@ impl Changes {
         let millis = |time: Option<Duration>| {
             time.map(|it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX))
         };
+        let time_limit = millis(self.time_limit).map(u32::try_from).transpose();
+        let time_limit =
+            time_limit.map_err(|_| Failure::arguments("--time-limit must be at most 49 days"))?;
         set! {
             Attempts: attempts = self.attempts,
             Backoff: backoff_ms = millis(self.backoff),
             BackoffMax: backoff_max_ms = millis(self.backoff_max),
             Jitter: jitter_percent = self.jitter,
-            TimeLimit: time_limit_ms = millis(self.time_limit).map(u32::try_from).transpose().ok()?,
+            TimeLimit: time_limit_ms = time_limit,
             Capacity: capacity = self.capacity,
             DeadRetention: dead_retention_ms = millis(self.dead_retention),
             Concurrency: concurrency = self.concurrency,
             TenantConcurrency: tenant_concurrency = self.tenant_concurrency,
             CompletedRetention: completed_retention_ms = millis(self.completed_retention),
+            UniqueFor: unique_for_ms = millis(self.unique_for),
             RateLimit: rate_limit = self.rate_limit,
             RatePeriod: rate_period_ms = millis(self.rate_period)
         }
-        Some(pb::SetQueuePolicyRequest {
-            queue: queue.to_owned(),
-            policy: Some(policy),
-            unset,
-            reset: self.reset,
-        })
-    }
-
-    fn apply(&self, policy: &mut QueuePolicy) {
-        macro_rules! apply {
-            ($($setting:ident: $field:ident = $flag:ident),*) => {$(
-                let is_unset = self.reset || self.unset.contains(&Setting::$setting);
-                policy.$field = self.$flag.or(policy.$field.filter(|_| !is_unset));
-            )*};
-        }
-        apply! {
-            Attempts: attempts = attempts,
-            Backoff: backoff = backoff,
-            BackoffMax: backoff_max = backoff_max,
-            Jitter: jitter_percent = jitter,
-            TimeLimit: time_limit = time_limit,
-            Capacity: capacity = capacity,
-            DeadRetention: dead_retention = dead_retention,
-            Concurrency: concurrency = concurrency,
-            TenantConcurrency: tenant_concurrency = tenant_concurrency,
-            CompletedRetention: completed_retention = completed_retention,
-            RateLimit: rate_limit = rate_limit,
-            RatePeriod: rate_period = rate_period
-        }
+        Ok((policy, unset))
     }
 }
 
 fn rows(policy: &QueuePolicy) -> Vec<Vec<String>> {
     let number = |number: Option<u32>| number.map(|number| number.to_string());
     let time = |time: Option<Duration>| time.map(go::duration);
-    let rows = [
-        ("attempts", number(policy.attempts), "unlimited"),
-        ("backoff", time(policy.backoff), "1s"),
-        ("backoff-max", time(policy.backoff_max), "10m0s"),
-        (
-            "jitter",
-            policy.jitter_percent.map(|it| format!("{it}%")),
-            "25%",
+    let millis = |millis| go::duration(Duration::from_millis(millis));
+    let attempts = match policy.attempts {
+        Some(0) => Some("unlimited".to_owned()),
+        attempts => number(attempts),
+    };
+    // The default maximum does not shorten a longer first backoff.
+    let backoff_max =
+        Duration::from_millis(DEFAULT_BACKOFF_MAX_MS).max(policy.backoff.unwrap_or_default());
+    let jitter = policy.jitter_percent.map(|it| format!("{it}%"));
+    let capacity = policy.capacity.map(|it| it.to_string());
+    let row = |name: &str, value: Option<String>, default: &str| {
+        let value = value.unwrap_or_else(|| format!("{default} (default)"));
+        vec![name.to_owned(), value]
+    };
+    vec![
+        row("attempts", attempts, &DEFAULT_ATTEMPTS.to_string()),
+        row("backoff", time(policy.backoff), &millis(DEFAULT_BACKOFF_MS)),
+        row(
+            "backoff-max",
+            time(policy.backoff_max),
+            &go::duration(backoff_max),
         ),
-        ("time-limit", time(policy.time_limit), "set by the worker"),
-        (
-            "capacity",
-            policy.capacity.map(|it| it.to_string()),
-            "unlimited",
-        ),
-        ("dead-retention", time(policy.dead_retention), "forever"),
-        ("concurrency", number(policy.concurrency), "unlimited"),
-        (
+        row("jitter", jitter, &format!("{DEFAULT_JITTER_PERCENT}%")),
+        row("time-limit", time(policy.time_limit), "set by the worker"),
+        row("capacity", capacity, "unlimited"),
+        row("dead-retention", time(policy.dead_retention), "forever"),
+        row("concurrency", number(policy.concurrency), "unlimited"),
+        row(
             "completed-retention",
             time(policy.completed_retention),
             "none",
         ),
-        ("rate-limit", number(policy.rate_limit), "unlimited"),
-        ("rate-period", time(policy.rate_period), "1s"),
-        (
+        row("rate-limit", number(policy.rate_limit), "unlimited"),
+        row(
+            "rate-period",
+            time(policy.rate_period),
+            &millis(DEFAULT_RATE_PERIOD_MS),
+        ),
+        row(
             "tenant-concurrency",
             number(policy.tenant_concurrency),
             "unlimited",
         ),
-    ];
-    let row = |(name, value, default): (&str, Option<String>, &str)| {
-        vec![
-            name.to_owned(),
-            value.unwrap_or_else(|| format!("{default} (default)")),
-        ]
-    };
-    rows.map(row).into()
+        row("unique-for", time(policy.unique_for), "none"),
+    ]
 }
 
 /// Writes the settings that are stored, with the field names of `baton.v1`.
@@ -243,6 +230,7 @@ pub(super) fn write_json(json: Value<'_>, policy: &QueuePolicy) {
         ("dead_retention_ms", millis(policy.dead_retention)),
         ("concurrency", policy.concurrency.map(u128::from)),
         ("completed_retention_ms", millis(policy.completed_retention)),
+        ("unique_for_ms", millis(policy.unique_for)),
         ("rate_limit", policy.rate_limit.map(u128::from)),
         ("rate_period_ms", millis(policy.rate_period)),
         (

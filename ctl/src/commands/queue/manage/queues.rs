@@ -1,7 +1,6 @@
 //! `batonctl queue list` without a name, `pause` and `resume`.
 
-use baton_proto::v1::{PauseQueueRequest, ResumeQueueRequest};
-use baton_recipes::{QueueStatus, QueueView};
+use baton_recipes::QueueStatus;
 
 use super::{policy, view};
 use crate::context::Context;
@@ -22,7 +21,7 @@ fn counts(queue: &QueueStatus) -> [(&'static str, u64); 6] {
 
 /// Prints the queues whose names `is_wanted` accepts, with their job counts.
 pub async fn list_queues(context: &Context, is_wanted: &dyn Fn(&str) -> bool) -> Result<()> {
-    let mut queues = QueueView::list(&context.client).await?;
+    let mut queues = context.handle().queues().await?;
     queues.retain(|queue| is_wanted(&queue.name));
     if context.output.is_json() {
         return json_line(|json| {
@@ -74,18 +73,9 @@ pub async fn list_queues(context: &Context, is_wanted: &dyn Fn(&str) -> bool) ->
 
 pub(super) async fn set_paused(context: &Context, name: &str, paused: bool) -> Result<()> {
     let queue = view(context, name)?;
-    if paused {
-        let request = PauseQueueRequest { queue: name.into() };
-        let done = context.administer(async |it| it.pause_queue(request).await);
-        if done.await?.is_none() {
-            queue.pause().await?;
-        }
-    } else {
-        let request = ResumeQueueRequest { queue: name.into() };
-        let done = context.administer(async |it| it.resume_queue(request).await);
-        if done.await?.is_none() {
-            queue.resume().await?;
-        }
+    match paused {
+        true => queue.pause().await?,
+        false => queue.resume().await?,
     }
     if context.output.is_json() {
         return json_line(|json| {
