@@ -1,17 +1,17 @@
-//! The job features that the portable path lacks.
+//! The job features that the portable queue lacks.
 
 use std::time::Duration;
 
-use baton_client::{Delete, Refusal, RequestId, v1};
+use baton_client::{Delete, Put, Refusal, RequestId, v1};
 use baton_recipes::{
-    Error, Failed, Job, JobQuery, JobState, LossReason, NewJob, OnDuplicate, Queue, QueueView,
+    Baton, Error, Failed, Job, JobQuery, JobState, LossReason, NewJob, OnDuplicate, Queue,
     WaitError,
 };
 use baton_test_cluster::grpc_proxy::Action;
 
-use crate::queue_support::{JOBS, ROOT, mail, pushes};
+use crate::queue_support::{JOBS, ROOT, dead_reasons, listed, mail, portable_mail, pushes};
 use crate::server_pool::run_test;
-use crate::support::{Server, baton, scans};
+use crate::support::{Server, baton};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -78,7 +78,7 @@ fn a_follow_up_passes_the_middleware_and_inherits_the_trace() {
         .await;
         job.then_push("next", "b").unwrap();
         job.ack().await.unwrap();
-        let next = server.session().await.queue("next").unwrap();
+        let next = server.handle().await.queue("next").unwrap();
         let next = next.pop().await.unwrap();
         let headers: Vec<_> = next
             .headers()
@@ -90,11 +90,22 @@ fn a_follow_up_passes_the_middleware_and_inherits_the_trace() {
 }
 
 #[test]
-fn follow_ups_are_not_dropped_by_an_acknowledgement_that_needs_a_plain_transaction() {
+fn an_acknowledgement_that_deletes_a_key_keeps_its_job_and_follow_ups() {
+    run_test(baton(), async |server| {
+        let queue = retaining(&server).await;
+        let job = claimed(&queue, "a").await;
+        job.then_push("mail", "b").unwrap();
+        job.ack_with([Delete::key("key")]).await.unwrap();
+        let counts = queue.counts().await.unwrap();
+        assert_eq!((counts.completed, counts.free), (1, 1));
+    });
+}
+
+#[test]
+fn a_result_that_the_server_cannot_write_is_refused() {
     run_test(baton(), async |server| {
         let job = claimed(&mail(&server).await, "a").await;
-        job.then_push("next", "b").unwrap();
-        let acked = job.ack_with([Delete::key("key")]).await;
+        let acked = job.ack_with([Delete::prefix("key")]).await;
         assert!(matches!(acked, Err(Error::Invalid(_))), "{acked:?}");
         assert_eq!(server.count(JOBS).await, 1);
     });
@@ -201,7 +212,7 @@ fn a_job_is_lost_at_its_own_time_limit() {
 #[test]
 fn a_heartbeat_extends_the_time_limit_on_the_server() {
     run_test(baton(), async |server| {
-        let (proxy, session) = server.proxied_session(HOUR).await;
+        let (proxy, handle) = server.proxied_handle(HOUR).await;
         let (extended, mut is_extended) = tokio::sync::watch::channel(false);
         proxy.rule(move |path, _| {
             extended.send_if_modified(|it| {
@@ -209,7 +220,7 @@ fn a_heartbeat_extends_the_time_limit_on_the_server() {
             });
             Action::Pass
         });
-        let queue = session
+        let queue = handle
             .queue("mail")
             .unwrap()
             .time_limit(Duration::from_secs(2));
@@ -234,16 +245,10 @@ fn a_policy_update_keeps_the_rate_limit() {
 }
 
 #[test]
-fn on_the_portable_path_each_feature_is_refused() {
+fn the_portable_queue_refuses_each_feature() {
     run_test(baton(), async |server| {
-        let (proxy, session) = server.proxied_session(HOUR).await;
-        proxy.always(Action::Unimplemented, |path, _| {
-            path.starts_with("/baton.v1.")
-        });
-        let (queue, view) = (
-            session.queue("mail").unwrap(),
-            session.queue("mail").unwrap().view(),
-        );
+        let queue = portable_mail(&server);
+        let view = queue.view();
         let job = claimed(&queue, "a").await;
         let results = [
             queue
@@ -258,6 +263,13 @@ fn on_the_portable_path_each_feature_is_refused() {
             view.update_policy(|it| it.tenant_concurrency = Some(1))
                 .await
                 .map(drop),
+            view.update_policy(|it| it.dead_retention = Some(HOUR))
+                .await
+                .map(drop),
+            view.update_policy(|it| it.unique_for = Some(HOUR))
+                .await
+                .map(drop),
+            view.purge(&[]).tenant("t").await.map(drop),
             job.set_output("42"),
             job.then_push("next", "b"),
             job.postpone(HOUR).await,
@@ -270,23 +282,136 @@ fn on_the_portable_path_each_feature_is_refused() {
 }
 
 #[test]
-fn delayed_and_blocked_jobs_are_changed_without_a_scan() {
+fn the_portable_queue_delivers_no_job_under_a_limit_that_it_cannot_enforce() {
+    run_test(baton(), async |server| {
+        let queue = portable_mail(&server);
+        queue.push("a").await.unwrap();
+        let policy = Put::new(
+            format!("tenant/{ROOT}config/policy"),
+            r#"{"rate_limit": 1}"#,
+        );
+        server.client.put(policy).await.unwrap();
+        let error = queue.pop().await.unwrap_err().to_string();
+        assert!(
+            error.contains(r#"queue "mail" cannot use the policy setting rate_limit"#),
+            "{error}"
+        );
+    });
+}
+
+#[test]
+fn on_baton_no_call_reads_or_writes_the_keys_of_a_queue() {
+    run_test(baton(), async |server| {
+        let (proxy, handle) = server.proxied_handle(HOUR).await;
+        proxy.always(Action::Deny, |path, _| {
+            path.starts_with("/etcdserverpb.KV/")
+        });
+        let queue = handle.queue("mail").unwrap();
+        let view = queue.view();
+        let ids = [queue.push(NewJob::new("a").delay(HOUR)).await.unwrap()];
+        view.update_policy(|it| it.capacity = Some(1))
+            .await
+            .unwrap();
+        assert!(matches!(
+            queue.push("b").await,
+            Err(Error::Full { jobs: 1, .. })
+        ));
+        view.pause().await.unwrap();
+        view.resume().await.unwrap();
+        assert_eq!(view.run_now(&ids).await.unwrap(), ids);
+        assert_eq!(queue.peek().await.unwrap().unwrap().id, ids[0]);
+        queue.pop().await.unwrap().release().await.unwrap();
+        queue.pop().await.unwrap().bury("error").await.unwrap();
+        assert_eq!(queue.revive(&ids).await.unwrap(), 1);
+        assert_eq!(queue.discard(&ids).await.unwrap(), 0);
+        assert!(view.job(&ids[0]).await.unwrap().is_some());
+        assert_eq!(view.cancel(&ids).await.unwrap(), ids);
+        assert_eq!(
+            view.revive_all().await.unwrap() + view.purge(&[]).await.unwrap(),
+            0
+        );
+        assert_eq!(handle.queues().await.unwrap().len(), 1);
+    });
+}
+
+#[test]
+fn a_denied_queue_does_not_lift_the_limits_of_another() {
+    run_test(baton(), async |server| {
+        let (proxy, handle) = server.proxied_handle(HOUR).await;
+        proxy.always(Action::Deny, |_, message| {
+            String::from_utf8_lossy(message).contains("audit")
+        });
+        let error = handle.queue("audit").unwrap().push("a").await.unwrap_err();
+        assert!(error.to_string().contains("audit"), "{error}");
+        let queue = handle.queue("mail").unwrap();
+        let view = queue.view();
+        view.update_policy(|it| (it.rate_limit, it.rate_period) = (Some(1), Some(HOUR)))
+            .await
+            .unwrap();
+        queue.push_all(["a", "b"]).await.unwrap();
+        assert_eq!(queue.try_pop_many(2).await.unwrap().len(), 1);
+    });
+}
+
+#[test]
+fn an_empty_filter_is_refused() {
     run_test(baton(), async |server| {
         let queue = mail(&server).await;
-        queue.push(NewJob::new("head").group("g")).await.unwrap();
-        let blocked = [queue.push(NewJob::new("a").group("g")).await.unwrap()];
-        let delayed = [queue.push(NewJob::new("b").delay(HOUR)).await.unwrap()];
-        let (proxy, client) = server.proxy().await;
-        proxy.rule(|path, message| {
-            let scans_dir = |dir: &str| scans(path, message, &format!("{ROOT}{dir}/"));
-            match scans_dir("later") || scans_dir("group") {
-                true => Action::Deny,
-                false => Action::Pass,
-            }
-        });
-        let view = QueueView::new(&client, "mail").unwrap();
-        assert_eq!(view.cancel(&blocked).await.unwrap(), blocked);
-        assert_eq!(view.run_now(&delayed).await.unwrap(), delayed);
+        queue.push("a").await.unwrap();
+        let view = queue.view();
+        view.purge(&[]).tenant("").await.unwrap_err();
+        view.purge(&[]).set("").await.unwrap_err();
+        view.jobs(JobQuery::new(JobState::Available).tenant(""))
+            .await
+            .unwrap_err();
+        assert_eq!(queue.len().await.unwrap(), 1);
+    });
+}
+
+#[test]
+fn a_key_stays_in_use_for_the_period_of_uniqueness() {
+    run_test(baton(), async |server| {
+        let (queue, job) = (mail(&server).await, NewJob::new("a").key("k"));
+        queue
+            .view()
+            .update_policy(|it| it.unique_for = Some(HOUR))
+            .await
+            .unwrap();
+        claimed(&queue, job.clone()).await.ack().await.unwrap();
+        assert!(!queue.push_all([job]).await.unwrap()[0].is_new);
+    });
+}
+
+#[test]
+fn a_job_that_allows_dead_parts_gets_the_outcome_of_its_batch() {
+    run_test(baton(), async |server| {
+        let queue = mail(&server).await;
+        queue
+            .push_batch(["a", "b"], [NewJob::new("sum").allow_dead_parts()])
+            .await
+            .unwrap();
+        queue.pop().await.unwrap().ack().await.unwrap();
+        let waiting = listed(&queue, JobState::Blocked)
+            .await
+            .remove(0)
+            .batch
+            .unwrap();
+        assert_eq!((waiting.total, waiting.finished, waiting.dead), (2, 1, 0));
+        queue.pop().await.unwrap().bury("error").await.unwrap();
+        let batch = queue.pop().await.unwrap().batch().unwrap();
+        assert_eq!((batch.total, batch.finished, batch.dead), (2, 1, 1));
+    });
+}
+
+#[test]
+fn discarding_all_dead_parts_dead_letters_the_waiting_job() {
+    run_test(baton(), async |server| {
+        let queue = mail(&server).await;
+        queue.push_batch(["a"], ["sum"]).await.unwrap();
+        queue.pop().await.unwrap().bury("error").await.unwrap();
+        queue.view().discard_all().await.unwrap();
+        assert!(queue.try_pop().await.unwrap().is_none());
+        assert_eq!(dead_reasons(&queue).await.len(), 1);
     });
 }
 
@@ -306,6 +431,7 @@ fn duplicates_in_a_push_of_several_steps_do_not_count_against_the_capacity() {
             queue: "mail".to_owned(),
             jobs,
             capacity: 2,
+            ..v1::PushJobsRequest::default()
         };
         let id = RequestId::random();
         server.client.push_jobs(&request, &id).await.unwrap();
@@ -317,9 +443,9 @@ fn duplicates_in_a_push_of_several_steps_do_not_count_against_the_capacity() {
 fn a_namespaced_client_lists_no_queue_outside_its_namespace() {
     run_test(baton(), async |server| {
         mail(&server).await.push(NewJob::new("a")).await.unwrap();
-        let (_proxy, client) = server.proxy().await;
-        assert_eq!(QueueView::list(&client).await.unwrap().len(), 1);
-        let listed = QueueView::list(&client.namespaced("tenant/")).await;
+        assert_eq!(server.handle().await.queues().await.unwrap().len(), 1);
+        let namespaced = Baton::builder(&server.client.namespaced("tenant/")).build();
+        let listed = namespaced.queues().await;
         assert!(listed.unwrap().is_empty());
     });
 }
@@ -337,11 +463,11 @@ fn a_job_that_waits_for_a_set_can_be_cancelled() {
 #[test]
 fn a_denied_push_does_not_fail_those_that_were_combined_with_it() {
     run_test(baton(), async |server| {
-        let (proxy, session) = server.proxied_session(HOUR).await;
+        let (proxy, handle) = server.proxied_handle(HOUR).await;
         proxy.always(Action::Deny, |path, message| {
             pushes(path, message) && String::from_utf8_lossy(message).contains("denied")
         });
-        let queue = session.queue("mail").unwrap();
+        let queue = handle.queue("mail").unwrap();
         let push = |payload: &'static str| queue.push(NewJob::new(payload).group("g"));
         let (a, denied, b) = tokio::join!(push("a"), push("denied"), push("b"));
         assert!(a.is_ok() && denied.is_err() && b.is_ok());

@@ -12,13 +12,16 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use tokio::sync::watch;
 
-use crate::queue_support::{ROOT, WAIT_QUEUE, claims, is_queue_call, is_server_path, store_policy};
-use crate::support::{Server, on_both, puts};
+use crate::queue_support::{
+    ROOT, WAIT_QUEUE, claims, dead_reasons, is_queue_call, is_server_path, portable_mail,
+    store_policy,
+};
+use crate::support::{Server, on_both, puts, session_of};
 
 const ONE_MS: Duration = Duration::from_millis(1);
 
 async fn mail(server: &Server) -> Queue {
-    let queue = server.session().await.queue("mail").unwrap();
+    let queue = server.handle().await.queue("mail").unwrap();
     queue.backoff(ONE_MS, ONE_MS)
 }
 
@@ -29,7 +32,7 @@ fn payloads(jobs: &[Job]) -> Vec<&[u8]> {
 on_both! {
     async fn overlapping_pushes_to_a_group_fill_the_queue_in_call_order(server: Server) {
         for (name, capacity) in [("roomy", 8_u8), ("tight", 5)] {
-            let queue = server.session().await.queue(name).unwrap().capacity(capacity.into());
+            let queue = server.handle().await.queue(name).unwrap().capacity(capacity.into());
             let pushes = (0..8_u8).map(|n| queue.push(NewJob::new([n]).group("g")));
             let mut results = futures_util::future::join_all(pushes).await.into_iter();
             for n in 0..capacity {
@@ -44,12 +47,10 @@ on_both! {
 
     async fn a_buried_job_is_dead_lettered_at_once(server: Server) {
         let queue = mail(&server).await;
-        let id = queue.push("job").await.unwrap();
+        queue.push("job").await.unwrap();
         queue.pop().await.unwrap().bury("nonsense").await.unwrap();
         assert!(queue.is_empty().await.unwrap());
-        let dead = queue.dead_jobs(None, 10).await.unwrap().remove(0);
-        assert_eq!((&dead.id, &*dead.reason), (&id, "nonsense"));
-        assert!(queue.dead_jobs(Some(&id), 10).await.unwrap().is_empty());
+        assert_eq!(dead_reasons(&queue).await, ["nonsense"]);
     }
 
     async fn a_job_is_redelivered_after_its_visibility_timeout(server: Server) {
@@ -89,10 +90,24 @@ on_both! {
         assert_eq!(queue.len().await.unwrap(), 1);
     }
 
+    async fn a_byte_order_mark_is_dropped_from_text_and_json(server: Server) {
+        let queue = mail(&server).await;
+        queue.push("\u{feff}42").await.unwrap();
+        let job = queue.pop().await.unwrap();
+        assert_eq!((job.text().unwrap(), job.json::<u8>().unwrap()), ("42", 42));
+    }
+
+    async fn invalid_utf8_is_an_error_even_where_json_ignores_it(server: Server) {
+        let queue = mail(&server).await;
+        queue.push(b"[\"Zo\xeb\"]").await.unwrap();
+        let job = queue.pop().await.unwrap();
+        assert!(job.text().is_err() && job.json::<serde::de::IgnoredAny>().is_err());
+    }
+
     async fn a_batch_takes_one_request(server: Server) {
         const JOBS: usize = 60;
-        let (proxy, session) = server.proxied_session(Duration::from_secs(10)).await;
-        let queue = session.queue("mail").unwrap();
+        let (proxy, handle) = server.proxied_handle(Duration::from_secs(10)).await;
+        let queue = handle.queue("mail").unwrap();
         let calls = proxy.count(is_queue_call);
         let names: Vec<String> = (0..JOBS).map(|job| job.to_string()).collect();
         queue.push_all(&names).await.unwrap();
@@ -128,8 +143,8 @@ on_both! {
         assert_eq!((lost.len(), queue.len().await.unwrap()), (0, 3));
     }
 
-    async fn duplicates_in_a_push_of_several_batches_do_not_count_against_the_capacity(server: Server) {
-        let queue = mail(&server).await.capacity(2);
+    async fn duplicates_in_a_portable_push_of_several_batches_do_not_count_against_the_capacity(server: Server) {
+        let queue = portable_mail(&server).capacity(2);
         queue.push(NewJob::new("old").key("a")).await.unwrap();
         let jobs = ["a", "b", "b"].map(|key| NewJob::new(vec![0; 600_000]).key(key));
         queue.push_all(jobs).await.unwrap();
@@ -171,8 +186,8 @@ on_both! {
     }
 
     async fn a_batch_claim_is_recovered_after_a_lost_response(server: Server) {
-        let (proxy, session) = server.proxied_session(Duration::from_secs(10)).await;
-        let queue = session.queue("mail").unwrap().attempts(3);
+        let (proxy, handle) = server.proxied_handle(Duration::from_secs(10)).await;
+        let queue = handle.queue("mail").unwrap().attempts(3);
         queue.push_all([NewJob::new("a"), NewJob::new("b").key("b")]).await.unwrap();
         proxy.once(Action::DropResponse, claims);
         let jobs = queue.pop_many(2).await.unwrap();
@@ -184,8 +199,8 @@ on_both! {
 
     async fn a_partitioned_head_waiter_does_not_block_other_workers(server: Server) {
         // On the portable path, the waiter's key outlives the partition.
-        let (proxy, session) = server.proxied_session(Duration::from_secs(3600)).await;
-        let first = session.queue("mail").unwrap();
+        let (proxy, handle) = server.proxied_handle(Duration::from_secs(3600)).await;
+        let first = handle.queue("mail").unwrap();
         let first = tokio::spawn(async move { first.pop().await });
         server.wait_for_count(&format!("{ROOT}line/"), 1).await;
         let second = mail(&server).await;
@@ -201,8 +216,8 @@ on_both! {
     }
 
     async fn a_worker_with_a_stale_scan_claims_without_queueing(server: Server) {
-        let (proxy, session) = server.proxied_session(Duration::from_secs(10)).await;
-        let queue = session.queue("mail").unwrap();
+        let (proxy, handle) = server.proxied_handle(Duration::from_secs(10)).await;
+        let queue = handle.queue("mail").unwrap();
         let others = mail(&server).await;
         others.push_all((0..20).map(|job| job.to_string())).await.unwrap();
         // A waiter that never claims.
@@ -216,7 +231,7 @@ on_both! {
 
     async fn priority_order_holds_while_a_job_is_claimed(server: Server) {
         let queue = mail(&server).await;
-        queue.push_with_priority("taken", 1).await.unwrap();
+        queue.push(NewJob::new("taken").priority(1)).await.unwrap();
         let _taken = queue.pop().await.unwrap();
         for (job, priority) in [("c", 1000), ("b", 7), ("a", 7)] {
             queue.push(NewJob::new(job).priority(priority).key(job)).await.unwrap();
@@ -275,15 +290,15 @@ async fn work(server: Arc<Server>, left: Arc<watch::Sender<usize>>, seed: u64) {
     let mut rng = SmallRng::seed_from_u64(seed);
     let mut all_done = left.subscribe();
     loop {
-        let session = server.long_session().await;
-        let queue = session.queue("mail").unwrap();
+        let handle = server.long_handle().await;
+        let (queue, session) = (handle.queue("mail").unwrap(), session_of(&handle).await);
         let mut is_alive = true;
         while is_alive {
             let all_done = async { all_done.wait_for(|left| *left == 0).await.map(drop) };
             let jobs = tokio::select! {
                 jobs = queue.pop_many(rng.random_range(1..4)) => jobs.unwrap(),
                 _ = all_done => {
-                    session.close().await.unwrap();
+                    handle.shutdown().await.unwrap();
                     return;
                 }
             };

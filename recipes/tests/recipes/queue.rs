@@ -5,27 +5,28 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use baton_client::{Client, Delete, Get, Op, Outcome, Put, Txn};
-use baton_recipes::{Error, Job, LossReason, NewJob, Queue, Session};
+use baton_recipes::{Baton, Error, Job, JobState, LossReason, NewJob, Queue};
 use baton_test_cluster::grpc_proxy::{Action, Proxy};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::queue_support::{
-    CLAIMS, JOBS, WAIT_QUEUE, acks, claims, fails, is_queue_call, is_server_path, next_jobs, pushes,
+    CLAIMS, JOBS, WAIT_QUEUE, acks, claims, fails, is_queue_call, is_server_path, listed,
+    next_jobs, portable_mail, pushes,
 };
 use crate::server_pool::run_test;
-use crate::support::{Server, baton, count_watch_streams, deletes, drop_without_runtime, on_both};
+use crate::support::{
+    Server, baton, count_watch_streams, deletes, drop_without_runtime, on_both, open, session_of,
+    single_session,
+};
 
 async fn mail(server: &Server) -> Queue {
-    server.session().await.queue("mail").unwrap()
+    server.handle().await.queue("mail").unwrap()
 }
 
 /// Opens the queue with a new session of `client`.
 async fn mail_through(client: &Client) -> Queue {
-    let session = Session::open(client, Duration::from_secs(10))
-        .await
-        .unwrap();
-    session.queue("mail").unwrap()
+    open(Baton::builder(client)).await.queue("mail").unwrap()
 }
 
 fn popping(queue: &Queue) -> JoinHandle<Result<Job, Error>> {
@@ -152,8 +153,8 @@ on_both! {
     }
 
     async fn a_session_with_an_unresolved_claim_is_not_renewed(server: Server) {
-        let (proxy, session) = server.proxied_session(Duration::from_secs(3)).await;
-        let queue = session.queue("mail").unwrap();
+        let (proxy, handle) = server.proxied_handle(Duration::from_secs(3)).await;
+        let (queue, session) = (handle.queue("mail").unwrap(), session_of(&handle).await);
         queue.push("job").await.unwrap();
         let is_first = AtomicBool::new(true);
         proxy.rule(move |path, message| match claims(path, message) {
@@ -198,15 +199,13 @@ on_both! {
         assert_eq!((server.count(JOBS).await, server.count(CLAIMS).await), (2, 1));
     }
 
-    async fn results_may_be_any_put_or_delete(server: Server) {
-        let session = server.session().await;
-        let queue = session.queue("mail").unwrap();
+    async fn results_may_be_puts_and_deletes(server: Server) {
+        let queue = mail(&server).await;
         server.client.put(("draft", "")).await.unwrap();
         queue.push(NewJob::new("job").key("k").group("g")).await.unwrap();
-        let results: [Op; 2] = [Put::new(b"result\xff", "").lease(session.id().lease()).into(), Delete::key("draft").into()];
+        let results: [Op; 2] = [Put::new("result", "").into(), Delete::key("draft").into()];
         queue.pop().await.unwrap().ack_with(results).await.unwrap();
-        let result = server.client.get(Get::prefix("result")).await.unwrap().kvs.remove(0);
-        assert_eq!(result.lease, session.id().lease());
+        assert_eq!(server.count("result").await, 1);
         assert_eq!(server.count("draft").await + server.count("baton.recipes/queue/").await, 0);
     }
 
@@ -269,16 +268,14 @@ on_both! {
         assert_eq!(ids.len(), JOBS);
     }
 
-    async fn a_claimed_job_is_hidden_from_peek_and_listed_by_inspect(server: Server) {
+    async fn a_claimed_job_is_hidden_from_peek_and_listed_with_its_claim(server: Server) {
         let (one, other) = (mail(&server).await, mail(&server).await);
         one.push("job").await.unwrap();
         let job = one.pop().await.unwrap();
         assert!(other.try_pop().await.unwrap().is_none());
         assert!(other.peek().await.unwrap().is_none());
-        let info = other.inspect().await.unwrap();
-        assert_eq!((info.jobs, info.claims.len()), (1, 1));
-        assert_eq!(info.claims[0].token, job.token());
-        assert_eq!(info.claims[0].session, job.fence().session);
+        let claim = listed(&other, JobState::Claimed).await.remove(0).claim.unwrap();
+        assert_eq!((claim.token, claim.session), (job.token(), job.fence().session));
         job.fence().verify(&server.client).await.unwrap();
     }
 
@@ -301,13 +298,13 @@ on_both! {
         assert_eq!(tries.load(Ordering::SeqCst), expected);
     }
 
-    async fn a_waiting_worker_fails_when_its_session_ends(server: Server) {
-        let session = server.session().await;
-        let worker = popping(&session.queue("mail").unwrap());
+    async fn a_waiting_worker_fails_when_its_single_session_ends(server: Server) {
+        let (handle, session) = single_session(Baton::builder(&server.client)).await;
+        let worker = popping(&handle.queue("mail").unwrap());
         server.wait_for_count(WAIT_QUEUE, 1).await;
         server.revoke(&session).await;
         let error = worker.await.unwrap().unwrap_err();
-        assert!(matches!(error, Error::Lost(LossReason::Revoked)), "{error}");
+        assert!(matches!(&error, Error::Lost { name, reason: LossReason::Revoked } if name == "mail"), "{error}");
         let queue = mail(&server).await;
         queue.push("job").await.unwrap();
         assert_eq!(queue.pop().await.unwrap().payload(), "job");
@@ -329,18 +326,18 @@ on_both! {
         assert_eq!(worker.await.unwrap().unwrap().payload(), "another");
     }
 
-    async fn a_foreign_key_among_the_jobs_is_an_error_that_names_it(server: Server) {
-        let queue = mail(&server).await;
-        server.client.put(Put::new(format!("{JOBS}hello"), "")).await.unwrap();
+    async fn the_portable_queue_names_a_foreign_key_among_its_jobs(server: Server) {
+        let queue = portable_mail(&server);
+        server.client.put(Put::new(format!("tenant/{JOBS}hello"), "")).await.unwrap();
         let error = queue.pop().await.unwrap_err();
         assert!(error.to_string().contains("/job/hello is not a valid job of queue mail: delete it"), "{error}");
     }
 
     async fn invalid_queue_names_are_rejected(server: Server) {
-        let session = server.session().await;
-        let error = session.queue("").unwrap_err().to_string();
+        let handle = server.handle().await;
+        let error = handle.queue("").unwrap_err().to_string();
         assert_eq!(error, "queue name must not be empty");
-        let error = session.queue("a/job").unwrap_err().to_string();
+        let error = handle.queue("a/job").unwrap_err().to_string();
         assert!(error.contains("use \"-\" or \".\""), "{error}");
     }
 
@@ -353,8 +350,8 @@ on_both! {
     }
 
     async fn a_session_that_cannot_release_a_job_is_not_renewed(server: Server) {
-        let (proxy, session) = server.proxied_session(Duration::from_secs(3)).await;
-        let queue = session.queue("mail").unwrap();
+        let (proxy, handle) = server.proxied_handle(Duration::from_secs(3)).await;
+        let (queue, session) = (handle.queue("mail").unwrap(), session_of(&handle).await);
         queue.push("a").await.unwrap();
         let job = queue.pop().await.unwrap();
         proxy.always(Action::Deny, |path, message| path.ends_with("/ReturnJob") || deletes(path, message, CLAIMS));

@@ -10,13 +10,13 @@ use tokio::sync::watch;
 use crate::queue_support::{
     CLAIMS, PAUSED, ROOT, WAIT_QUEUE, claims, is_server_path, mail, store_policy,
 };
-use crate::support::{Server, on_both};
+use crate::support::{Server, on_both, session_of};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
 /// Changes the queue between a worker's scan and its claim, and returns whether the worker got a job.
 async fn claims_despite(server: &Server, change: impl AsyncFnOnce()) -> bool {
-    let (proxy, session) = server.proxied_session(HOUR).await;
+    let (proxy, handle) = server.proxied_handle(HOUR).await;
     let ((gate, closed), (sent, mut is_sent)) = (watch::channel(false), watch::channel(false));
     proxy.rule(move |path, message| match claims(path, message) {
         true => {
@@ -25,7 +25,7 @@ async fn claims_despite(server: &Server, change: impl AsyncFnOnce()) -> bool {
         }
         false => Action::Pass,
     });
-    let queue = session.queue("mail").unwrap();
+    let queue = handle.queue("mail").unwrap();
     let trying = tokio::spawn(async move { queue.try_pop().await });
     is_sent.wait_for(|sent| *sent).await.unwrap();
     change().await;
@@ -40,6 +40,21 @@ on_both! {
         queue.push("job").await.unwrap();
         assert_ne!(queue.pop().await.unwrap().fail("first").await.unwrap(), Failed::Dead);
         assert_eq!(queue.pop().await.unwrap().fail("second").await.unwrap(), Failed::Dead);
+    }
+
+    async fn a_job_has_25_attempts_unless_the_policy_lifts_the_limit(server: Server) {
+        let queue = mail(&server).await;
+        queue.push_all(["a", "b"]).await.unwrap();
+        assert_eq!(queue.pop().await.unwrap().max_attempts(), Some(25));
+        queue.view().update_policy(|it| it.attempts = Some(0)).await.unwrap();
+        assert_eq!(queue.pop().await.unwrap().max_attempts(), None);
+    }
+
+    async fn a_policy_update_changes_and_removes_only_its_own_settings(server: Server) {
+        store_policy(&server, r#"{"attempts": 2, "capacity": 3}"#).await;
+        let view = mail(&server).await.view();
+        let policy = view.update_policy(|it| (it.capacity, it.concurrency) = (None, Some(4))).await.unwrap();
+        assert_eq!((policy.attempts, policy.capacity, policy.concurrency), (Some(2), None, Some(4)));
     }
 
     async fn the_policy_sets_the_backoff(server: Server) {
@@ -118,7 +133,7 @@ on_both! {
         other.push("job").await.unwrap();
         let mut held = None;
         let take_the_slot = async || {
-            other.push_with_priority("urgent", 0).await.unwrap();
+            other.push(NewJob::new("urgent").priority(0)).await.unwrap();
             held = Some(other.pop().await.unwrap());
         };
         assert!(!claims_despite(&server, take_the_slot).await);
@@ -129,21 +144,21 @@ on_both! {
         let queue = mail(&server).await;
         queue.push_all(["poison", "good"]).await.unwrap();
         for attempt in [1, 2] {
-            let session = server.long_session().await;
-            let job = session.queue("mail").unwrap().pop().await.unwrap();
+            let handle = server.long_handle().await;
+            let job = handle.queue("mail").unwrap().pop().await.unwrap();
             assert_eq!((&job.payload()[..], job.attempt()), (&b"poison"[..], attempt));
-            server.revoke(&session).await;
+            server.revoke(&session_of(&handle).await).await;
         }
         assert_eq!(queue.pop().await.unwrap().payload(), "good");
         assert_eq!(queue.counts().await.unwrap().delayed, 1);
     }
 
     async fn dropping_a_job_and_closing_the_session_is_not_an_attempt(server: Server) {
-        let session = server.long_session().await;
-        let queue = session.queue("mail").unwrap();
+        let handle = server.long_handle().await;
+        let queue = handle.queue("mail").unwrap();
         queue.push("job").await.unwrap();
         drop(queue.pop().await.unwrap());
-        session.close().await.unwrap();
+        handle.shutdown().await.unwrap();
         assert_eq!(mail(&server).await.pop().await.unwrap().attempt(), 1);
     }
 
@@ -168,11 +183,11 @@ on_both! {
     }
 
     async fn a_job_distinguishes_a_revoked_session_from_a_removed_claim(server: Server) {
-        let session = server.long_session().await;
-        let queue = session.queue("mail").unwrap();
+        let handle = server.long_handle().await;
+        let queue = handle.queue("mail").unwrap();
         queue.push("job").await.unwrap();
         let job = queue.pop().await.unwrap();
-        server.revoke(&session).await;
+        server.revoke(&session_of(&handle).await).await;
         assert_eq!(job.lost().await, LossReason::Revoked);
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use baton_client::Get;
-use baton_recipes::{Job, Queue, Session};
+use baton_recipes::{Baton, Job, Queue};
 use baton_test_cluster::grpc_proxy::Action;
 use baton_test_cluster::process::poll_again;
 use parking_lot::Mutex;
@@ -14,7 +14,7 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 use crate::mutex_stress::attempt_count;
-use crate::support::{Server, on_both};
+use crate::support::{Server, on_both, open};
 
 const ROOT: &str = "baton.recipes/queue/storm/";
 /// Longer than the test, so that expiry cannot hide a leak.
@@ -91,14 +91,14 @@ async fn stress(server: Server) {
         rpcs.iter().any(|rpc| path.ends_with(rpc)) && rng.lock().random_bool(0.02)
     });
     let history = Arc::new(Mutex::new(History::default()));
-    let mut sessions = Vec::new();
+    let mut handles = Vec::new();
     let mut workers = Vec::new();
     for worker_number in 0..WORKERS {
         // Two workers share a session.
         if worker_number % 2 == 0 {
-            sessions.push(Session::open(&client, TTL).await.unwrap());
+            handles.push(open(Baton::builder(&client).ttl(TTL)).await);
         }
-        let queue = sessions.last().unwrap().queue("storm").unwrap();
+        let queue = handles.last().unwrap().queue("storm").unwrap();
         let pops = attempt_count() as u64 / WORKERS;
         let work = worker(queue, pops, seed + worker_number, history.clone());
         workers.push(tokio::spawn(work));
@@ -139,8 +139,8 @@ async fn stress(server: Server) {
         .await;
     drop(kept);
     server.wait_for_count(&format!("{ROOT}claim/"), 0).await;
-    for session in sessions {
-        session.close().await.unwrap();
+    for handle in handles {
+        handle.shutdown().await.unwrap();
     }
     assert_eq!(tails(&server, "job").await, remaining);
     assert_eq!(

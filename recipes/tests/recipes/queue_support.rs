@@ -1,7 +1,7 @@
-//! Fixtures of the queue tests. Against Baton they exercise the library's server path, and against etcd its portable path.
+//! Fixtures of the queue tests. Against Baton they exercise the job RPCs, and against etcd the portable queue.
 
 use baton_client::{Put, v1};
-use baton_recipes::Queue;
+use baton_recipes::{Baton, JobInfo, JobQuery, JobState, Queue};
 use prost::Message;
 
 use crate::support::{Server, deletes, puts};
@@ -14,7 +14,23 @@ pub const PAUSED: &str = "baton.recipes/queue/mail/config/paused";
 
 /// Opens the queue with a new session.
 pub async fn mail(server: &Server) -> Queue {
-    server.long_session().await.queue("mail").unwrap()
+    server.long_handle().await.queue("mail").unwrap()
+}
+
+/// Opens the queue in a namespace, which makes it portable on any server.
+pub fn portable_mail(server: &Server) -> Queue {
+    let client = server.client.namespaced("tenant/");
+    Baton::builder(&client).build().queue("mail").unwrap()
+}
+
+pub async fn listed(queue: &Queue, state: JobState) -> Vec<JobInfo> {
+    queue.view().jobs(JobQuery::new(state)).await.unwrap().jobs
+}
+
+/// Returns the last error of each dead job.
+pub async fn dead_reasons(queue: &Queue) -> Vec<String> {
+    let dead = listed(queue, JobState::Dead).await.into_iter();
+    dead.filter_map(|job| job.last_error).collect()
 }
 
 pub async fn is_server_path(server: &Server) -> bool {

@@ -21,7 +21,7 @@ fn a_queue_can_be_drained_under_a_quota_that_allows_nothing() {
 }
 
 async fn drain(server: Server) {
-    let queue = server.session().await.queue("full").unwrap().attempts(5);
+    let queue = server.handle().await.queue("full").unwrap().attempts(5);
     queue.push("plain").await.unwrap();
     for key in ["a", "b"] {
         let job = NewJob::new("grouped").group("g").key(key);
@@ -33,7 +33,7 @@ async fn drain(server: Server) {
     server.client.set_quota(quota).await.unwrap();
     assert_over_quota(&queue.push("more").await.unwrap_err());
 
-    let worker = server.session().await.queue("full").unwrap().attempts(5);
+    let worker = server.handle().await.queue("full").unwrap().attempts(5);
     let job = worker.pop().await.unwrap();
     let pause = Duration::from_millis(1);
     job.retry_in(pause, "a long reason").await.unwrap();
@@ -55,8 +55,8 @@ fn a_refusal_after_an_unknown_outcome_is_final() {
 }
 
 async fn refusal_after_unknown_outcome(server: Server) {
-    let (proxy, session) = server.proxied_session(Duration::from_secs(60)).await;
-    let queue = session.queue("mail").unwrap();
+    let (proxy, handle) = server.proxied_handle(Duration::from_secs(60)).await;
+    let queue = handle.queue("mail").unwrap();
     queue.push("job").await.unwrap();
     let job = queue.pop().await.unwrap();
     let subject = QuotaSubject::prefix("results/");

@@ -1,19 +1,19 @@
 //! The worker loop: outcomes, concurrency, lost claims and shutdown.
 
-use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
 use baton_client::{Delete, Put};
 use baton_recipes::{
-    ActiveJob, Error, Failed, LossReason, NewJob, Queue, QueueView, Settled, Stop, Verdict, Worker,
+    ActiveJob, Baton, Error, Failed, LossReason, NewJob, Queue, QueueView, Settled, Stop, Verdict,
+    Worker, anyhow,
 };
 use tokio::sync::{Barrier, mpsc, oneshot};
 use tokio::task::JoinHandle;
 
-use crate::queue_support::{CLAIMS, JOBS, ROOT, WAIT_QUEUE, mail, store_policy};
+use crate::queue_support::{CLAIMS, JOBS, ROOT, WAIT_QUEUE, dead_reasons, mail, store_policy};
 use crate::server_pool::run_test;
-use crate::support::{Server, baton, on_both};
+use crate::support::{Server, baton, on_both, session_of, single_session};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -32,7 +32,10 @@ impl Running {
         let ((shutdown, requested), (report, settled)) =
             (oneshot::channel(), mpsc::unbounded_channel());
         let worker = worker.on_settled(move |_, settled| drop(report.send(settled.clone())));
-        let task = tokio::spawn(worker.run(handler, async { requested.await.unwrap_or(()) }));
+        let worker = worker.until(async { requested.await.unwrap_or(()) });
+        let handler = Arc::new(handler);
+        let handler = async move |job: ActiveJob| handler(job).await.map_err(anyhow::Error::msg);
+        let task = tokio::spawn(worker.work(handler));
         Self {
             task,
             shutdown: Some(shutdown),
@@ -50,7 +53,8 @@ impl Running {
     }
 }
 
-/// A job whose handler has started, and the sender of that handler's result.
+/// A job whose handler has started, and the sender of that handler's result. The worker reports
+/// no outcome while the test keeps the job.
 type Started = (ActiveJob, oneshot::Sender<Result<Verdict, &'static str>>);
 
 /// Starts a worker whose handlers wait for the test to supply their results.
@@ -100,7 +104,7 @@ on_both! {
         let cancelled = format!("{JOBS}{}", running[3].0.id());
         server.client.delete(&cancelled[..]).await.unwrap();
         server.client.delete(&running[3].0.fence().key[..]).await.unwrap();
-        for (_, finish) in running {
+        for (_job, finish) in running {
             finish.send(Ok(Verdict::Ack)).unwrap();
         }
         let mut acked = 0;
@@ -123,8 +127,8 @@ on_both! {
             assert!(matches!(worker.next().await, Settled::Failed(Failed::Dead)));
         }
         assert!(matches!(worker.next().await, Settled::Acked));
-        let dead = queue.dead_jobs(None, 10).await.unwrap();
-        let reasons: Vec<_> = dead.iter().map(|job| &job.reason).collect();
+        let mut reasons = dead_reasons(&queue).await;
+        reasons.sort();
         assert_eq!(reasons, ["no such user", "the handler panicked: out of range"]);
     }
 
@@ -155,7 +159,7 @@ on_both! {
     async fn a_job_that_ends_within_the_grace_period_is_acknowledged_and_no_other_starts(server: Server) {
         let queue = with_jobs(&server, &["first"]).await;
         let (mut worker, mut started) = remote_controlled(queue.worker().concurrency(2).grace(HOUR));
-        let (_job, finish) = started.recv().await.unwrap();
+        let (_, finish) = started.recv().await.unwrap();
         server.wait_for_count(WAIT_QUEUE, 1).await;
         worker.shutdown = None;
         server.wait_for_count(WAIT_QUEUE, 0).await;
@@ -173,6 +177,7 @@ on_both! {
         worker.shutdown = None;
         assert_eq!(job.stopped().await, Stop::Shutdown);
         assert_eq!(server.count(CLAIMS).await, 1);
+        drop(job);
         finish.send(Err("interrupted")).unwrap();
         worker.stop().await;
         assert_eq!(queue.try_pop().await.unwrap().unwrap().attempt(), 1);
@@ -182,16 +187,52 @@ on_both! {
         let queue = with_jobs(&server, &["job"]).await;
         let impatient = queue.worker().grace(Duration::ZERO).stop_timeout(Duration::ZERO);
         let (mut worker, mut started) = remote_controlled(impatient);
-        let (_job, finish) = started.recv().await.unwrap();
+        let (_, finish) = started.recv().await.unwrap();
         worker.stop().await;
         assert!(finish.is_closed());
         assert_eq!(queue.try_pop().await.unwrap().unwrap().attempt(), 1);
     }
 
+    async fn an_outcome_waits_for_the_work_that_the_handler_has_left_running(server: Server) {
+        let queue = with_jobs(&server, &["job"]).await;
+        let (mut worker, mut started) = remote_controlled(queue.worker());
+        let (job, finish) = started.recv().await.unwrap();
+        finish.send(Ok(Verdict::Release)).unwrap();
+        assert_eq!(job.stopped().await, Stop::HandlerEnded);
+        assert!(job.is_stopped() && queue.try_pop().await.unwrap().is_none());
+        drop(job);
+        assert!(matches!(worker.next().await, Settled::Released));
+    }
+
+    async fn a_stopped_worker_releases_a_job_only_after_the_work_of_its_handler(server: Server) {
+        let queue = with_jobs(&server, &["job"]).await;
+        let impatient = queue.worker().grace(Duration::ZERO).stop_timeout(Duration::ZERO);
+        let (mut worker, mut started) = remote_controlled(impatient);
+        let (job, _finish) = started.recv().await.unwrap();
+        worker.stop().await;
+        assert!(job.is_stopped() && queue.try_pop().await.unwrap().is_none());
+        drop(job);
+        assert_eq!(queue.pop().await.unwrap().attempt(), 1);
+    }
+
+    async fn work_that_outlives_its_time_limit_frees_its_slot(server: Server) {
+        let queue = with_jobs(&server, &["hung", "next"]).await.attempts(1).time_limit(Duration::from_millis(50));
+        let (_worker, mut started) = remote_controlled(queue.worker().stop_timeout(Duration::ZERO));
+        let _hung = started.recv().await.unwrap();
+        assert_eq!(started.recv().await.unwrap().0.payload(), "next");
+    }
+
+    async fn too_many_hung_handlers_end_the_worker(server: Server) {
+        let queue = with_jobs(&server, &["hung"; 33]).await.attempts(1).time_limit(Duration::from_millis(50));
+        let (worker, _hung) = remote_controlled(queue.worker().concurrency(32).stop_timeout(Duration::ZERO));
+        let error = worker.task.await.unwrap().unwrap_err();
+        assert!(matches!(error, Error::HungHandlers { handlers: 33, .. }), "{error}");
+    }
+
     async fn dropping_the_worker_releases_its_jobs(server: Server) {
         let queue = with_jobs(&server, &["job"]).await;
         let (worker, mut started) = remote_controlled(queue.worker().grace(HOUR).stop_timeout(Duration::ZERO));
-        let _started = started.recv().await.unwrap();
+        let (_, _finish) = started.recv().await.unwrap();
         worker.task.abort();
         assert_eq!(queue.pop().await.unwrap().attempt(), 1);
     }
@@ -202,19 +243,20 @@ on_both! {
         let (job, finish) = started.recv().await.unwrap();
         server.client.delete(Delete::prefix(ROOT)).await.unwrap();
         assert_eq!(job.stopped().await, Stop::Lost(LossReason::Removed));
+        drop(job);
         finish.send(Err("interrupted")).unwrap();
         assert!(matches!(worker.next().await, Settled::Lost(LossReason::Removed)));
     }
 
-    async fn the_worker_fails_when_its_session_ends(server: Server) {
-        let session = server.long_session().await;
-        let queue = session.queue("mail").unwrap();
+    async fn the_worker_fails_when_its_single_session_ends(server: Server) {
+        let (handle, session) = single_session(Baton::builder(&server.client).ttl(HOUR)).await;
+        let queue = handle.queue("mail").unwrap();
         queue.push("job").await.unwrap();
         let (worker, mut started) = remote_controlled(queue.worker().stop_timeout(Duration::ZERO));
-        let _started = started.recv().await.unwrap();
+        let (_, _finish) = started.recv().await.unwrap();
         server.revoke(&session).await;
         let error = worker.task.await.unwrap().unwrap_err();
-        assert!(matches!(error, Error::Lost(LossReason::Revoked)), "{error}");
+        assert!(matches!(&error, Error::Lost { name, reason: LossReason::Revoked } if name == "mail"), "{error}");
     }
 
     async fn middleware_wraps_the_handler_from_the_outside_in(server: Server) {
@@ -223,12 +265,12 @@ on_both! {
             worker.middleware(move |_, handling| async move { handling.await.map_err(|error| format!("{name} {error}")) })
         });
         Running::start(worker, |_| async { Err("handler") }).next().await;
-        assert_eq!(queue.dead_jobs(None, 1).await.unwrap()[0].reason, "outer inner handler");
+        assert_eq!(dead_reasons(&queue).await, ["outer inner handler"]);
     }
 
     async fn a_concurrency_of_zero_is_rejected(server: Server) {
         let worker = mail(&server).await.worker().concurrency(0);
-        let error = worker.run(|_| async { Ok::<_, Error>(()) }, pending()).await.unwrap_err();
+        let error = worker.work(async |_| Ok(())).await.unwrap_err();
         assert_eq!(error.to_string(), "worker concurrency must be at least 1, got 0");
     }
 }
@@ -236,8 +278,8 @@ on_both! {
 #[test]
 fn a_job_that_succeeds_after_the_sessions_deadline_is_acknowledged() {
     run_test(baton(), async |server| {
-        let (proxy, session) = server.proxied_session(Duration::from_secs(2)).await;
-        let queue = session.queue("mail").unwrap();
+        let (proxy, handle) = server.proxied_handle(Duration::from_secs(2)).await;
+        let queue = handle.queue("mail").unwrap();
         queue.push("job").await.unwrap();
         let (mut worker, mut started) = remote_controlled(queue.worker().stop_timeout(HOUR));
         let (job, finish) = started.recv().await.unwrap();
@@ -251,6 +293,7 @@ fn a_job_that_succeeds_after_the_sessions_deadline_is_acknowledged() {
         server.client.extend_job(&extension).await.unwrap();
         proxy.cut();
         assert_eq!(job.stopped().await, Stop::Lost(LossReason::DeadlinePassed));
+        drop(job);
         finish.send(Ok(Verdict::Ack)).unwrap();
         proxy.heal();
         assert!(matches!(worker.next().await, Settled::Acked));
@@ -260,14 +303,14 @@ fn a_job_that_succeeds_after_the_sessions_deadline_is_acknowledged() {
 #[test]
 fn a_suspect_starts_after_the_other_jobs_and_runs_alone() {
     run_test(baton(), async |server| {
-        let crashing = server.long_session().await;
+        let crashing = server.long_handle().await;
         let queue = with_jobs(&server, &["suspect", "running"])
             .await
             .attempts(2);
         let _abandoned = crashing.queue("mail").unwrap().pop().await.unwrap();
         let (mut worker, mut started) = remote_controlled(queue.worker().concurrency(3));
-        let (_job, finish) = started.recv().await.unwrap();
-        server.revoke(&crashing).await;
+        let (_, finish) = started.recv().await.unwrap();
+        server.revoke(&session_of(&crashing).await).await;
         server
             .wait_for_count(&format!("{ROOT}attempt/run/"), 1)
             .await;
@@ -282,6 +325,7 @@ fn a_suspect_starts_after_the_other_jobs_and_runs_alone() {
             (&suspect.payload()[..], server.count(CLAIMS).await),
             (&b"suspect"[..], 1)
         );
+        drop(suspect);
         finish.send(Ok(Verdict::Ack)).unwrap();
         assert_eq!(started.recv().await.unwrap().0.payload(), "later");
     });
@@ -291,14 +335,14 @@ fn a_suspect_starts_after_the_other_jobs_and_runs_alone() {
 #[ignore = "real time"]
 fn a_worker_resumes_claiming_when_the_server_takes_its_suspect_back() {
     run_test(baton(), async |server| {
-        let crashing = server.long_session().await;
+        let crashing = server.long_handle().await;
         let queue = with_jobs(&server, &["suspect", "running"])
             .await
             .attempts(2);
         let _abandoned = crashing.queue("mail").unwrap().pop().await.unwrap();
         let (_worker, mut started) = remote_controlled(queue.worker().concurrency(2));
         let _running = started.recv().await.unwrap();
-        server.revoke(&crashing).await;
+        server.revoke(&session_of(&crashing).await).await;
         server
             .wait_for_count(&format!("{ROOT}attempt/run/"), 1)
             .await;
@@ -316,11 +360,11 @@ async fn with_suspects(server: &Server, attempts: &[u32]) -> Queue {
         queue.push(job).await.unwrap();
     }
     for _ in 0..2 {
-        let crashing = server.long_session().await;
+        let crashing = server.long_handle().await;
         let source = crashing.queue("mail").unwrap();
         let abandoned = source.pop_many(attempts.len()).await.unwrap();
         assert_eq!(abandoned.len(), attempts.len());
-        server.revoke(&crashing).await;
+        server.revoke(&session_of(&crashing).await).await;
     }
     queue
 }
@@ -354,8 +398,8 @@ fn suspects_do_not_overlap_if_one_is_on_its_last_attempt() {
 #[test]
 fn one_worker_serves_several_queues() {
     run_test(baton(), async |server| {
-        let session = server.long_session().await;
-        let [first, second] = ["mail", "sms"].map(|name| session.queue(name).unwrap());
+        let handle = server.long_handle().await;
+        let [first, second] = ["mail", "sms"].map(|name| handle.queue(name).unwrap());
         let (_worker, mut started) = remote_controlled(first.worker().add_queue(&second, 3));
         for queue in [&second, &first] {
             queue.push("job").await.unwrap();
@@ -381,16 +425,8 @@ fn a_refused_follow_up_fails_the_job() {
 
 /// Starts a worker on one job, which has two follow-ups for `target`. That queue has room for one.
 async fn overflowing(server: &Server, queue: &Queue, target: &'static str) -> (Running, QueueView) {
-    let view = QueueView::new(&server.client, target).unwrap();
-    let session = server.long_session().await;
-    let filler = baton_recipes::NewJob::new("filler").delay(HOUR);
-    session
-        .queue(target)
-        .unwrap()
-        .push_all([filler])
-        .await
-        .unwrap();
-    view.update_policy(|it| it.capacity = Some(2))
+    let view = server.handle().await.queue(target).unwrap().view();
+    view.update_policy(|it| it.capacity = Some(1))
         .await
         .unwrap();
     queue.push("job").await.unwrap();
