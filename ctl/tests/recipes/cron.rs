@@ -24,6 +24,42 @@ async fn a_schedule_pushes_jobs_until_it_is_deleted() {
 }
 
 #[tokio::test]
+async fn a_schedule_has_a_tenant_a_key_and_attempts_and_runs_its_last_missed_tick() {
+    let server = Server::start().await;
+    let line = "schedule set q s --cron=@yearly --tenant=t --unique=k --attempts=3 -w json";
+    let json = server.ok(line).await.out;
+    let expected = r#""tenant":"t","key":"k","attempts":3,"missed":"LAST""#;
+    assert!(json.contains(expected), "{json}");
+}
+
+#[tokio::test]
+async fn each_scheduled_time_runs_in_one_scheduler() {
+    let server = Server::start().await;
+    let line = "run --singleton --name=job --cron=@every\t1s";
+    let script = "$BATONCTL queue push times $BATON_CRON_TIME";
+    let _schedulers = [(); 3].map(|()| Background::with_script(&server.address, line, script));
+    let first = server.ok("queue pop times").await.out;
+    assert!(server.ok("queue pop times").await.out > first);
+}
+
+#[tokio::test]
+async fn a_key_under_the_name_is_reported_before_a_run_is_due() {
+    let server = Server::start().await;
+    server.ok("put job/last done").await;
+    let line = "run --singleton --name=job --cron=@yearly";
+    let run = Background::with_script(&server.address, line, "true");
+    run.wait_for_stderr("job/last").await;
+}
+
+#[tokio::test]
+async fn a_reserved_name_is_refused_before_a_run_is_due() {
+    let server = Server::start().await;
+    let line = "run --singleton --name=baton.recipes/a --cron=@yearly -- true";
+    let output = server.ctl(line).await;
+    assert!(output.err.contains("reserved"), "{output}");
+}
+
+#[tokio::test]
 async fn the_exit_code_of_a_run_is_listed() {
     let server = Server::start().await;
     server.ok("put baton.recipes/cron/job 0").await;

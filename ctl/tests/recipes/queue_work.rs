@@ -247,3 +247,30 @@ async fn a_purge_of_one_tenant_spares_the_others() {
     );
     assert!(server.ok("queue jobs q").await.out.contains("two"));
 }
+
+#[tokio::test]
+async fn a_job_that_allows_dead_parts_gets_their_count() {
+    let server = with_jobs(&["a --part-of=s", "b --after=s --allow-dead-parts"]).await;
+    server.ctl("queue pop q --attempts=1 -- false").await;
+    let pop = "queue pop q -q -- printenv BATON_JOB_BATCH_TOTAL BATON_JOB_BATCH_DEAD";
+    assert_eq!(server.ok(pop).await.out, "1\n1\n");
+}
+
+#[tokio::test]
+async fn a_policy_shows_the_attempts_that_a_job_gets() {
+    let server = with_jobs(&["a"]).await;
+    let pop = "queue pop q -q -- printenv BATON_JOB_MAX_ATTEMPTS";
+    let shown = format!("{} (default)", server.ok(pop).await.out.trim());
+    let policy = server.ok("queue policy q").await.out;
+    let attempts = policy.lines().find(|line| line.starts_with("attempts"));
+    assert!(attempts.unwrap().ends_with(&shown), "{policy}");
+}
+
+#[tokio::test]
+async fn a_finished_job_is_not_pushed_again_while_it_is_unique() {
+    let server = Server::start().await;
+    server.ok("queue policy q --unique-for=1h").await;
+    let id = server.ok("queue push q a --unique=k").await.out;
+    server.ok("queue pop q").await;
+    assert_eq!(server.ok("queue push q a --unique=k").await.out, id);
+}
