@@ -11,7 +11,7 @@ use baton_cli_common::{bounded, endpoints, env_file, go_syntax, text, variables}
 use baton_client::{Client, Credentials, Identity, Options, Tls};
 use baton_recipes_core::session::{self, DEFAULT_TTL_MS};
 
-use crate::{Error, Session, SessionBuilder, SessionManager};
+use crate::{Baton, BatonBuilder, Error};
 
 /// Prefixes of the variables, in order of precedence.
 const PREFIXES: [&str; 3] = ["BATON_", "BATONCTL_", "ETCDCTL_"];
@@ -38,7 +38,7 @@ const DEFAULT_COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum length of an unreadable path in an error. The shortest PEM key has 160 bytes in base64.
 const SHOWN_PATH_MAX: usize = 150;
 
-/// Returns a handle to the cluster that the [environment](SessionBuilder::from_env) describes.
+/// Returns a handle to the cluster that the [environment](BatonBuilder::from_env) describes.
 /// Sends no request, so a service can start during an outage.
 ///
 /// ```no_run
@@ -52,12 +52,12 @@ const SHOWN_PATH_MAX: usize = 150;
 /// ```
 ///
 /// # Errors
-/// As [`SessionBuilder::from_env`].
-pub fn connect() -> Result<SessionManager, Error> {
-    SessionBuilder::from_env().map(SessionManager::new)
+/// As [`BatonBuilder::from_env`].
+pub fn connect() -> Result<Baton, Error> {
+    BatonBuilder::from_env().map(BatonBuilder::build)
 }
 
-impl SessionBuilder {
+impl BatonBuilder {
     /// Returns a builder with a new client, both configured by the environment. Sends no request.
     ///
     /// Each setting `X` is the first of `BATON_X`, `BATONCTL_X` and `ETCDCTL_X` that is not empty.
@@ -79,6 +79,8 @@ impl SessionBuilder {
     /// | `SESSION_GRACE` | [`grace`](Self::grace) | 0, for none |
     /// | `LABEL` | [`label`](Self::label) | User, host, PID and program |
     /// | `CLOSE_TIMEOUT` | [`close_timeout`](Self::close_timeout) | 30 s |
+    ///
+    /// TLS needs the Cargo feature `tls-ring` or `tls-aws-lc-rs`.
     ///
     /// A misspelled `BATON_*` variable gets one warning: a `tracing` event, or a line on standard
     /// error if no subscriber wants the event.
@@ -242,10 +244,10 @@ impl Settings {
         Ok(self.parse(setting, rule, parse)?.unwrap_or(default))
     }
 
-    fn builder(&self) -> Result<SessionBuilder, Error> {
+    fn builder(&self) -> Result<BatonBuilder, Error> {
         let ttl = self.positive_duration("TTL", Duration::from_millis(DEFAULT_TTL_MS.into()))?;
         let label = self.get("LABEL").map(|it| it.value.clone());
-        let mut builder = Session::builder(&self.client()?)
+        let mut builder = Baton::builder(&self.client()?)
             .ttl(ttl)
             .grace(self.duration("SESSION_GRACE")?.unwrap_or_default())
             .label(label.unwrap_or_else(default_label));
@@ -350,7 +352,10 @@ impl Settings {
         let files = PATHS.iter().filter_map(|setting| self.get(setting));
         let describe = |it: &Variable| format!("{} {:?}", it.name, it.value);
         let files: Vec<_> = files.map(describe).collect();
-        Error::Invalid(format!("invalid {}: {error}", files.join(" or ")))
+        match files.is_empty() {
+            true => error.clone().into(),
+            false => Error::Invalid(format!("invalid {}: {error}", files.join(" or "))),
+        }
     }
 
     fn credentials(&self) -> Result<Option<Credentials>, Error> {
@@ -390,8 +395,8 @@ fn warn_if_misspelled(variable: &str) {
 fn default_label() -> String {
     let program = std::env::args_os().next().map(PathBuf::from);
     match program.as_deref().and_then(Path::file_name) {
-        Some(program) => format!("{}: {}", Session::process_label(), program.display()),
-        None => Session::process_label(),
+        Some(program) => format!("{}: {}", BatonBuilder::process_label(), program.display()),
+        None => BatonBuilder::process_label(),
     }
 }
 
@@ -510,7 +515,7 @@ mod tests {
     fn an_oversized_file_is_rejected() {
         let file = tempfile::NamedTempFile::new().unwrap();
         file.as_file().set_len(3 << 30).unwrap();
-        let error = SessionBuilder::from_env_file(&file).unwrap_err();
+        let error = BatonBuilder::from_env_file(&file).unwrap_err();
         assert!(error.to_string().contains("exceeds the limit"), "{error}");
     }
 

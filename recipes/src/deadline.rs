@@ -38,9 +38,9 @@ impl Deadline {
     /// Resolves with [`Error::TimedOut`] at the deadline, if there is one. Cancel safe.
     pub(crate) async fn passed(deadline: Option<Self>) -> Error {
         match deadline {
-            Some(Self { timeout, at }) => {
+            Some(Self { at, .. }) => {
                 sleep_until(at).await;
-                Error::TimedOut(timeout)
+                Error::timed_out()
             }
             None => pending().await,
         }
@@ -70,7 +70,7 @@ pub(crate) async fn within<T>(
     result.unwrap_or_else(|_| Err(unavailable(client, limit)))
 }
 
-fn unavailable(client: &Client, waited: Duration) -> Error {
+pub(crate) fn unavailable(client: &Client, waited: Duration) -> Error {
     let last = client.endpoint_failures();
     let last = last.unwrap_or_else(|| "no response".to_owned());
     ClientError::Unavailable { waited, last }.into()

@@ -133,7 +133,7 @@ impl Lane {
         let mut over_quota = None;
         let response = loop {
             if let Some(reason) = lost.now() {
-                return Err(unknown_or(unknown, Error::Lost(reason)));
+                return Err(unknown_or(unknown, Error::lost(reason)));
             }
             let response = tokio::select! {
                 biased;
@@ -170,7 +170,7 @@ impl Lane {
                     let is_gone = error.refusal().is_some_and(|it| it.is_lease_not_found());
                     let error = if is_gone {
                         session.check_now();
-                        Error::Lost(LossReason::Revoked)
+                        Error::lost(LossReason::Revoked)
                     } else {
                         Error::Client(error)
                     };
@@ -179,7 +179,7 @@ impl Lane {
             }
             tokio::select! {
                 biased;
-                reason = &mut lost => return Err(unknown_or(unknown, Error::Lost(reason))),
+                reason = &mut lost => return Err(unknown_or(unknown, Error::lost(reason))),
                 () = backoff.pause() => {}
             }
         };
@@ -200,7 +200,7 @@ impl Lane {
         let Some(ran) = ran.filter(|ran| ran.version == self.used + 1) else {
             // No other client writes the lane's key, so it was deleted, which only happens when the lease ends.
             session.check_now();
-            return Err(unknown_or(unknown, Error::Lost(LossReason::Revoked)));
+            return Err(unknown_or(unknown, Error::lost(LossReason::Revoked)));
         };
         self.used += 1;
         if ran.value == DONE {

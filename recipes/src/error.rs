@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
 
 use crate::{Fence, LossReason, SessionId};
 use baton_client::Outcome;
@@ -16,12 +15,39 @@ pub enum Error {
     #[error("{0}")]
     Invalid(String),
     /// The session, the wait or the hold has ended.
-    #[error("{0}")]
-    Lost(LossReason),
+    #[error("{}{reason}", subject(name))]
+    Lost {
+        /// Name of the resource; empty if the call has none.
+        name: String,
+        /// Why it ended.
+        reason: LossReason,
+    },
     /// The resource was still busy at the timeout. The waiter's key is deleted in the background.
     /// An acquisition that times out in an outage fails with [`Client`](Self::Client) instead.
-    #[error("not acquired within {0:?}")]
-    TimedOut(Duration),
+    #[error("{}not acquired before the timeout", subject(name))]
+    TimedOut {
+        /// Name of the resource.
+        name: String,
+    },
+    /// Work [delays the release](crate::Grant#work-delays-the-release) of a hold. The release or
+    /// handover follows when that work ends.
+    #[error(
+        "{name:?} cannot be released while a clone of its grant is alive: stop the work at the loss signal, and drop the clone"
+    )]
+    InUse {
+        /// Name of the resource.
+        name: String,
+    },
+    /// A worker has stopped because too many of its handlers have not ended after they were told to stop.
+    #[error(
+        "the worker of queue {queue:?} has stopped: {handlers} handlers still run after their time limit or stop signal; give their blocking calls a timeout, and restart the process"
+    )]
+    HungHandlers {
+        /// Name of the queue.
+        queue: String,
+        /// Number of handlers that have not ended.
+        handlers: usize,
+    },
     /// A fenced write was rejected because the hold had ended. The write had no effect.
     #[error("{fence} is no longer held: the request was not applied")]
     Stale {
@@ -82,9 +108,11 @@ pub enum Error {
     },
     /// The request exceeds the semaphore's limit. No permits were acquired.
     #[error(
-        "cannot acquire {wanted} permits: the semaphore's limit is {limit}; request fewer, or raise the limit"
+        "cannot acquire {wanted} permits of semaphore {name:?}: its limit is {limit}; request fewer, or raise the limit"
     )]
     TooManyPermits {
+        /// Name of the semaphore.
+        name: String,
         /// Number of permits requested.
         wanted: u32,
         /// The semaphore's limit.
@@ -171,6 +199,14 @@ pub enum Error {
     Application(ApplicationError),
 }
 
+/// Returns the start of a message about the resource `name`.
+fn subject(name: &str) -> String {
+    match name {
+        "" => String::new(),
+        name => format!("{name:?}: "),
+    }
+}
+
 /// The error of a block or a leader callback. It has the message and the causes of the original.
 #[derive(Clone)]
 pub struct ApplicationError(Arc<anyhow::Error>);
@@ -211,6 +247,36 @@ impl From<shards::Invalid> for Error {
 }
 
 impl Error {
+    /// Returns a loss that has yet to be [named](Self::naming).
+    pub(crate) fn lost(reason: LossReason) -> Self {
+        let name = String::new();
+        Self::Lost { name, reason }
+    }
+
+    /// Returns a timeout that has yet to be [named](Self::naming).
+    pub(crate) fn timed_out() -> Self {
+        let name = String::new();
+        Self::TimedOut { name }
+    }
+
+    /// Sets the name of the resource, unless the error has one.
+    pub(crate) fn naming(mut self, resource: impl AsRef<str>) -> Self {
+        if let Self::Lost { name, .. } | Self::TimedOut { name } | Self::TooManyPermits { name, .. } =
+            &mut self
+            && name.is_empty()
+        {
+            name.push_str(resource.as_ref());
+        }
+        self
+    }
+
+    pub(crate) fn loss(&self) -> Option<LossReason> {
+        match self {
+            Self::Lost { reason, .. } => Some(*reason),
+            _ => None,
+        }
+    }
+
     /// Converts the error of an application's closure. Baton's own errors keep their variants.
     pub(crate) fn of_application(error: anyhow::Error) -> Self {
         // Not `anyhow::Error::downcast`, which would discard a context.

@@ -5,38 +5,27 @@
 //! #[tokio::main]
 //! async fn main() -> Result<(), baton_recipes::Error> {
 //!     let baton = baton_recipes::connect()?;
-//!     baton.mutex("locks/orders/42").with(async |held| {
-//!         held.put("orders/42/state", "paid").await?; // fails if the lock has been lost
+//!     baton.mutex("orders/42").with(async |held| {
+//!         held.put("order-status/42", "paid").await?; // fails if the lock has been lost
 //!         Ok(())
 //!     }).await?;
 //!     baton.shutdown().await
 //! }
 //! ```
 //!
-//! [`connect`] reads the [`BATON_*` variables](SessionBuilder::from_env), and returns the *handle*,
-//! a [`Baton`]. Every recipe is a method of the handle, and can be stored for the life of the
-//! process: the handle replaces its session after an outage. Start with [`Mutex::with`],
-//! [`Election::run`] or [`Worker::work`]. The [modules](#modules) group the types by recipe, and
-//! the crate root re-exports all of them. The crate's `README.md` is the guide.
-//!
-//! # Cancellation safety
-//! Every future can be dropped at any time or wrapped in a timeout. Dropping a waiter removes it
-//! from the wait queue, and dropping a guard releases the lock. A write that is dropped in flight
-//! has an unknown outcome. The cleanup runs in background tasks, so [shut down](Baton::shutdown)
-//! the handle before the runtime ends. Otherwise its holds last until the lease expires.
-//!
-//! # Metrics and traces
-//! Acquisitions, holds and a worker's jobs have the `tracing` spans `baton.acquire`, `baton.hold`
-//! and `baton.job`. Blocks and handlers run inside their span. The `metrics` crate gets the SDKs'
-//! `baton.client.*` metrics, and the following ones, with a `recipe` label.
-//!
-//! | Name | What it measures |
+//! | Concept | Rule |
 //! | --- | --- |
-//! | `baton_recipes_wait_seconds` | Time from the request until the lock was acquired |
-//! | `baton_recipes_hold_seconds` | Time for which the lock was held |
-//! | `baton_recipes_holds_lost_total` | Holds that ended without being released, by `reason` |
-//! | `baton_recipes_dropped_releases_total` | Guards that were dropped instead of released |
-//! | `baton_recipes_sessions_ended_total` | Sessions that ended, by `reason` |
+//! | Handle | [`connect`] reads the [`BATON_*` variables](BatonBuilder::from_env), and returns a [`Baton`]. Every recipe is a method of it, and can be stored for the life of the process |
+//! | Session | The handle's own thread renews one lease, whatever your runtime does, and replaces it after an outage. [`Baton::health`] reports its state |
+//! | Hold | A lock, permit or leadership. Run a block under it ([`Mutex::with`], [`Election::run`]), or keep a guard ([`Mutex::lock`], [`Election::campaign`]). [`Worker::work`] does the same for jobs |
+//! | Loss | [`Grant::lost`] fires before another client can acquire, and a block is then dropped. A paused process misses the signal, so fence writes with [`Grant::put`] or [`Grant::token`] |
+//! | Release | A hold is released once its block or guard has ended **and every clone of its [`Grant`] is dropped**. Start work with [`Grant::spawn`] or [`Grant::spawn_blocking`] |
+//! | Cancellation | Every future can be dropped. A waiter then leaves its queue, and a write in flight has an unknown outcome |
+//! | Errors | Closures return [`anyhow::Result`], and calls return [`Error`]. [`Error::is_transient`] tells whether to retry |
+//! | Shutdown | [`Baton::shutdown`] stops the work, waits for it and releases everything. Without it, holds may last until the lease expires |
+//!
+//! The [modules](#modules) group the types by recipe, and the crate root re-exports all of them.
+//! The crate's `README.md` is the guide.
 
 /// Compiles the Rust examples in the manual as doctests.
 #[cfg(doctest)]
@@ -67,8 +56,6 @@ mod config;
 mod connect;
 mod contention;
 mod counter;
-#[cfg(feature = "cron")]
-mod cron;
 mod deadline;
 mod dedup;
 mod directory;
@@ -110,7 +97,7 @@ mod writes;
 pub use connect::connect;
 pub use error::{ApplicationError, Error};
 pub use name::{Name, name};
-pub use session::{Baton, SessionManager};
+pub use session::{Baton, BatonBuilder};
 
 #[doc(no_inline)]
 pub use {
@@ -172,6 +159,19 @@ pub mod elections {
 /// No lock can stop a process that is suspended inside its critical section and resumes later. Each
 /// hold therefore has a [fencing token](Token): [`Grant::put`] and [`Grant::txn`] write only if the
 /// server confirms the hold.
+///
+/// # Metrics and traces
+/// Acquisitions, holds and a worker's jobs have the `tracing` spans `baton.acquire`, `baton.hold`
+/// and `baton.job`. Blocks and handlers run inside their span. The `metrics` crate gets the SDKs'
+/// `baton.client.*` metrics, and the following ones, with a `recipe` label.
+///
+/// | Name | What it measures |
+/// | --- | --- |
+/// | `baton_recipes_wait_seconds` | Time from the request until the lock was acquired |
+/// | `baton_recipes_hold_seconds` | Time for which the lock was held |
+/// | `baton_recipes_holds_lost_total` | Holds that ended without being released, by `reason` |
+/// | `baton_recipes_dropped_releases_total` | Guards that were dropped instead of released |
+/// | `baton_recipes_sessions_ended_total` | Sessions that ended, by `reason` |
 pub mod holds {
     pub use crate::fence::{Fence, Token};
     pub use crate::hold::{Acquire, Grant, Hold, Position};
@@ -191,17 +191,15 @@ pub mod locks {
 /// Job queues and their workers: [`Baton::queue`].
 pub mod queues {
     pub use crate::queue::{
-        ActiveJob, BulkChange, ClaimInfo, DeadJob, Failed, Handling, Job, JobFailure, JobHandler,
-        JobId, JobInfo, JobPage, JobProgress, JobQuery, JobReference, JobSetInfo, JobState, NewJob,
-        OnDuplicate, Pushed, PushedBatch, Queue, QueueCounts, QueueInfo, QueuePolicy, QueueStatus,
-        QueueView, Settled, Stop, TenantInfo, Verdict, WaitError, Waiting, Worker,
+        ActiveJob, BatchOutcome, BulkChange, ClaimInfo, Failed, Handling, Job, JobFailure,
+        JobHandler, JobId, JobInfo, JobPage, JobProgress, JobQuery, JobReference, JobSetInfo,
+        JobState, NewJob, OnDuplicate, Pushed, PushedBatch, Queue, QueueCounts, QueuePolicy,
+        QueueStatus, QueueView, Settled, Stop, TenantInfo, Verdict, WaitError, Worker,
     };
 }
 
-/// Cron jobs, [run-once tasks](Baton::run_once) and [rate limiters](Baton::rate_limiter).
+/// [Run-once tasks](Baton::run_once) and [rate limiters](Baton::rate_limiter).
 pub mod scheduling {
-    #[cfg(feature = "cron")]
-    pub use crate::cron::{Cron, CronNotice, CronRun, Missed, Schedule, list_schedules};
     pub use crate::rate_limiter::RateLimiter;
     pub use crate::run_once::RunOnce;
 }
@@ -211,9 +209,9 @@ pub mod semaphores {
     pub use crate::semaphore::{Permit, PermitInfo, Semaphore, SemaphoreInfo};
 }
 
-/// The lease behind a [handle](Baton): its options, its state and its loss signal.
+/// The lease behind a [handle](Baton): its state and its loss signal.
 pub mod sessions {
-    pub use crate::session::{LossReason, Lost, Session, SessionBuilder, SessionId, SessionState};
+    pub use crate::session::{LossReason, Lost, Session, SessionId, SessionState};
 }
 
 /// Shard groups, which give each shard one owner: [`Baton::shard_group`].

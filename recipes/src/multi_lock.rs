@@ -6,8 +6,7 @@ use std::ops::Deref;
 use baton_recipes_core::wait_queue::lock::MULTI_LOCK_MAX;
 
 use crate::hold::{Hold, Kind, resume_method};
-use crate::session::Binding;
-use crate::{Acquire, Error, Grant, Name, Session, SessionManager};
+use crate::{Acquire, Baton, Error, Grant, Name};
 
 /// Several locks that are held together: all of them, or none. Cheap to clone.
 ///
@@ -15,29 +14,16 @@ use crate::{Acquire, Error, Grant, Name, Session, SessionManager};
 /// names. A session that holds one lock and then waits for another can still deadlock.
 #[derive(Clone, Debug)]
 pub struct MultiLock {
-    binding: Binding,
+    baton: Baton,
     names: Vec<Name>,
 }
 
-impl SessionManager {
+impl Baton {
     /// Returns the locks with these names, to be held together. An invalid name is reported by the first request.
     pub fn multi_lock<N: Into<Name>>(&self, names: impl IntoIterator<Item = N>) -> MultiLock {
-        Binding::from(self).multi_lock(names)
-    }
-}
-
-impl Session {
-    /// Like [`SessionManager::multi_lock`], but the result ends with this session.
-    pub fn multi_lock<N: Into<Name>>(&self, names: impl IntoIterator<Item = N>) -> MultiLock {
-        Binding::from(self).multi_lock(names)
-    }
-}
-
-impl Binding {
-    fn multi_lock<N: Into<Name>>(self, names: impl IntoIterator<Item = N>) -> MultiLock {
         let names: BTreeSet<Name> = names.into_iter().map(Into::into).collect();
         MultiLock {
-            binding: self,
+            baton: self.clone(),
             names: names.into_iter().collect(),
         }
     }
@@ -60,7 +46,7 @@ impl MultiLock {
     /// As [`Mutex::lock`](crate::Mutex::lock), and [`Error::Invalid`] for no names or more than
     /// [`MAX`](Self::MAX).
     pub fn lock(&self) -> Acquire<MultiGuard> {
-        Acquire::all(self.binding.clone(), self.names.clone(), Kind::MultiLock)
+        Acquire::all(self.baton.clone(), self.names.clone(), Kind::MultiLock)
     }
 
     /// Acquires all the locks with a single request if none has a holder or a waiter.
@@ -108,7 +94,8 @@ impl MultiGuard {
     /// Releases all the locks in one transaction and returns a revision at which their keys were gone. Retries until the outcome
     /// is known or the session ends.
     ///
-    /// Dropping the future doesn't stop the release.
+    /// A live clone of the grant [delays the release](Grant#work-delays-the-release). The call then
+    /// returns 0 after at most 1 s. Dropping the future doesn't stop the release.
     ///
     /// # Errors
     /// [`Error::Lost`] if the hold had already ended, or if the session is lost or suspended

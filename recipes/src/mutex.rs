@@ -12,8 +12,7 @@ use crate::hold::{Hold, Kind, resume_method};
 use crate::labels::is_denied;
 use crate::resource::{Recipe, Resource, client_for};
 use crate::response::revision;
-use crate::session::Binding;
-use crate::{Acquire, Error, Grant, LockStatus, Name, Session, SessionId, SessionManager, Token};
+use crate::{Acquire, Baton, Error, Grant, LockStatus, Name, SessionId, Token};
 
 /// A fair lock, shared with every client that uses etcd's key layout. Cheap to clone.
 ///
@@ -22,29 +21,16 @@ use crate::{Acquire, Error, Grant, LockStatus, Name, Session, SessionId, Session
 /// when it resumes, so [fence](Grant::put) every write that matters.
 #[derive(Clone, Debug)]
 pub struct Mutex {
-    binding: Binding,
+    baton: Baton,
     name: Name,
     max_hold: Option<Duration>,
 }
 
-impl SessionManager {
+impl Baton {
     /// Returns the lock with this name. An invalid name is reported by the first request.
     pub fn mutex(&self, name: impl Into<Name>) -> Mutex {
-        Binding::from(self).mutex(name)
-    }
-}
-
-impl Session {
-    /// Like [`SessionManager::mutex`], but the result ends with this session.
-    pub fn mutex(&self, name: impl Into<Name>) -> Mutex {
-        Binding::from(self).mutex(name)
-    }
-}
-
-impl Binding {
-    fn mutex(self, name: impl Into<Name>) -> Mutex {
         Mutex {
-            binding: self,
+            baton: self.clone(),
             name: name.into(),
             max_hold: None,
         }
@@ -54,7 +40,7 @@ impl Binding {
 impl Mutex {
     fn client(&self) -> Client {
         client_for(
-            self.binding.client(),
+            self.baton.client(),
             Resource::new(Recipe::Lock, self.name.as_str()),
         )
     }
@@ -72,7 +58,7 @@ impl Mutex {
     }
 
     /// Waits for the lock. If the session expires during the wait, the lock of a
-    /// [handle](SessionManager) joins the queue again with the next session.
+    /// [handle](Baton) joins the queue again with the next session.
     ///
     /// Cancel safe: dropping the future, for example on a timeout, leaves no key behind.
     ///
@@ -83,7 +69,7 @@ impl Mutex {
     /// server rejects the request, or no session can be opened.
     /// No key is left behind in any of these cases.
     pub fn lock(&self) -> Acquire<MutexGuard> {
-        Acquire::new(self.binding.clone(), &self.name, Kind::Mutex).max_hold(self.max_hold)
+        Acquire::new(self.baton.clone(), &self.name, Kind::Mutex).max_hold(self.max_hold)
     }
 
     /// Acquires the lock if it has no holder and no waiter, with a single request that never waits
@@ -110,17 +96,6 @@ impl Mutex {
         F: Future<Output = anyhow::Result<T>>,
     {
         self.lock().with(body).await
-    }
-
-    /// Like [`with`](Self::with), but returns any output of `body` unchanged.
-    ///
-    /// # Errors
-    /// As [`Acquire::run`].
-    pub async fn run<F, T>(&self, body: impl FnOnce(Grant) -> F) -> Result<T, Error>
-    where
-        F: Future<Output = T>,
-    {
-        self.lock().run(body).await
     }
 
     /// Returns the holder and the waiters, in order, as of one revision.
@@ -213,7 +188,8 @@ impl MutexGuard {
     /// Releases the lock and returns a revision at which its key was gone. Retries until the outcome is known or the session
     /// ends.
     ///
-    /// Dropping the future doesn't stop the release.
+    /// A live clone of the grant [delays the release](Grant#work-delays-the-release). The call then
+    /// returns 0 after at most 1 s. Dropping the future doesn't stop the release.
     ///
     /// # Errors
     /// [`Error::Lost`] if the hold had already ended, or if the session is lost or suspended
@@ -225,6 +201,7 @@ impl MutexGuard {
 
 /// A holder or a waiter.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Waiter {
     /// The key in the wait queue.
     pub key: String,
@@ -265,6 +242,7 @@ impl Waiter {
 
 /// The wait queue of a lock. [`LockStatus`] also counts holders and waiters, and includes candidates with a priority.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct LockInfo {
     /// The holder; `None` if the lock is free.
     pub holder: Option<Waiter>,

@@ -50,7 +50,7 @@ pub(crate) fn is_transient(error: &ClientError) -> bool {
 /// Whether the error says that its session has expired, was suspended or was revoked.
 pub(crate) fn is_session_loss(error: &Error) -> bool {
     match error {
-        Error::Lost(reason) => reason.is_unconfirmed() || *reason == LossReason::Revoked,
+        Error::Lost { reason, .. } => reason.is_unconfirmed() || *reason == LossReason::Revoked,
         Error::Client(error) => error.refusal().is_some_and(|it| it.is_lease_not_found()),
         _ => false,
     }
@@ -85,10 +85,13 @@ impl Error {
     #[doc(alias = "is_retryable")]
     pub fn is_transient(&self) -> bool {
         match self {
-            Self::Lost(reason) => !matches!(reason, LossReason::Closed | LossReason::Released),
-            Self::TimedOut(_) | Self::Stale { .. } | Self::Full { .. } | Self::Contended { .. } => {
-                true
+            Self::Lost { reason, .. } => {
+                !matches!(reason, LossReason::Closed | LossReason::Released)
             }
+            Self::TimedOut { .. }
+            | Self::Stale { .. }
+            | Self::Full { .. }
+            | Self::Contended { .. } => true,
             Self::PartlyPushed { source, .. } | Self::PartlyApplied { source, .. } => {
                 source.is_transient()
             }

@@ -8,8 +8,7 @@ use baton_recipes_core::wait_queue::{keys, txn};
 use crate::hold::{Entry, Hold, Kind, resume_method};
 use crate::mutex::LockInfo;
 use crate::resource::{Recipe, Resource, client_for};
-use crate::session::Binding;
-use crate::{Acquire, Error, Grant, Name, Session, SessionManager};
+use crate::{Acquire, Baton, Error, Grant, Name};
 
 /// A fair read-write lock: one writer, or any number of readers. Cheap to clone.
 ///
@@ -19,28 +18,15 @@ use crate::{Acquire, Error, Grant, Name, Session, SessionManager};
 /// lock deadlocks with itself. Use [`ReadGuard::try_upgrade`].
 #[derive(Clone, Debug)]
 pub struct RwLock {
-    binding: Binding,
+    baton: Baton,
     name: Name,
 }
 
-impl SessionManager {
+impl Baton {
     /// Returns the read-write lock with this name. An invalid name is reported by the first request.
     pub fn rw_lock(&self, name: impl Into<Name>) -> RwLock {
-        Binding::from(self).rw_lock(name)
-    }
-}
-
-impl Session {
-    /// Like [`SessionManager::rw_lock`], but the result ends with this session.
-    pub fn rw_lock(&self, name: impl Into<Name>) -> RwLock {
-        Binding::from(self).rw_lock(name)
-    }
-}
-
-impl Binding {
-    fn rw_lock(self, name: impl Into<Name>) -> RwLock {
         RwLock {
-            binding: self,
+            baton: self.clone(),
             name: name.into(),
         }
     }
@@ -59,7 +45,7 @@ impl RwLock {
     /// # Errors
     /// As [`Mutex::lock`](crate::Mutex::lock).
     pub fn read(&self) -> Acquire<ReadGuard> {
-        Acquire::new(self.binding.clone(), &self.name, Kind::Read)
+        Acquire::new(self.baton.clone(), &self.name, Kind::Read)
     }
 
     /// Acquires the exclusive lock, waiting for all earlier readers and writers.
@@ -69,7 +55,7 @@ impl RwLock {
     /// # Errors
     /// As [`Mutex::lock`](crate::Mutex::lock).
     pub fn write(&self) -> Acquire<WriteGuard> {
-        Acquire::new(self.binding.clone(), &self.name, Kind::Write)
+        Acquire::new(self.baton.clone(), &self.name, Kind::Write)
     }
 
     /// Acquires a shared lock if no writer holds or waits.
@@ -100,7 +86,7 @@ impl RwLock {
     /// As [`Mutex::inspect`](crate::Mutex::inspect).
     pub async fn inspect(&self) -> Result<LockInfo, Error> {
         let resource = Resource::new(Recipe::Lock, self.name.as_str());
-        LockInfo::read(&client_for(self.binding.client(), resource), &self.name).await
+        LockInfo::read(&client_for(self.baton.client(), resource), &self.name).await
     }
 }
 
@@ -182,7 +168,8 @@ impl ReadGuard {
     /// Releases the lock and returns a revision at which its key was gone. Retries until the outcome is known or the session
     /// ends.
     ///
-    /// Dropping the future doesn't stop the release.
+    /// A live clone of the grant [delays the release](Grant#work-delays-the-release). The call then
+    /// returns 0 after at most 1 s. Dropping the future doesn't stop the release.
     ///
     /// # Errors
     /// [`Error::Lost`] if the hold had already ended, or if the session is lost or suspended
@@ -202,6 +189,7 @@ impl WriteGuard {
 
     /// Downgrades to a shared lock atomically: no other writer can acquire in between. Readers that wait ahead of the next writer
     /// acquire, too. Writes that are [fenced](Grant::put) by the write lock fail from then on.
+    /// A clone of the write grant [delays](Grant#work-delays-the-release) the other readers.
     ///
     /// Dropping the future early releases the lock.
     ///
@@ -215,7 +203,8 @@ impl WriteGuard {
     /// Releases the lock and returns a revision at which its key was gone. Retries until the outcome is known or the session
     /// ends.
     ///
-    /// Dropping the future doesn't stop the release.
+    /// A live clone of the grant [delays the release](Grant#work-delays-the-release). The call then
+    /// returns 0 after at most 1 s. Dropping the future doesn't stop the release.
     ///
     /// # Errors
     /// [`Error::Lost`] if the hold had already ended, or if the session is lost or suspended

@@ -1,6 +1,5 @@
 //! Counts the termination signals of the process.
 
-use std::cell::Cell;
 use std::io;
 
 use parking_lot::Mutex;
@@ -9,30 +8,8 @@ use tokio::sync::watch;
 /// One count for the process, so that a signal is not missed while a worker waits for a new session.
 static COUNT: Mutex<Option<watch::Receiver<u8>>> = Mutex::new(None);
 
-tokio::task_local! {
-    /// Whether the work in this [`scope`] has asked to stop on a signal.
-    static IS_AWAITED: Cell<bool>;
-}
-
-/// Runs `work`, which can call [`received`].
-pub(crate) async fn scope<F: Future>(work: F) -> F::Output {
-    IS_AWAITED.scope(Cell::new(false), work).await
-}
-
-/// Resolves on a signal, if earlier work in this [`scope`] would have stopped for it.
-pub(crate) async fn received() {
-    if IS_AWAITED.with(Cell::get)
-        && let Ok(mut count) = count()
-        && count.wait_for(|count| *count > 0).await.is_ok()
-    {
-        return;
-    }
-    std::future::pending().await
-}
-
 /// Returns the number of signals since the first call, which installs the signal handlers.
 pub(crate) fn count() -> io::Result<watch::Receiver<u8>> {
-    let _ = IS_AWAITED.try_with(|it| it.set(true));
     let mut count = COUNT.lock();
     // The task ends with its runtime.
     if let Some(count) = count.as_ref().filter(|it| it.has_changed().is_ok()) {

@@ -112,7 +112,8 @@ impl LockStatus {
         let revision = revision(response.header.as_ref());
         let mut reads = reads(response);
         let mut status = Status::of_lock(name.to_string(), reads.next().unwrap_or_default());
-        status.set_candidates(reads.next().unwrap_or_default(), |_| false);
+        // A leader deletes its candidate key before it starts work, so any other one is a waiter.
+        status.set_candidates(reads.next().unwrap_or_default(), |_| true);
         let entry = |entry: StatusEntry<'_>| {
             let lease = entry.pair.lease;
             let waiter = Waiter {

@@ -20,10 +20,10 @@ pub(crate) async fn run_detached<T: Send + 'static, E: From<Error> + Send + 'sta
     tokio::spawn(async move {
         let _ = sender.send(work.await);
     });
-    // The task ends without a result only if the runtime shuts down.
+    // The task ends without a result only if it panics, or its runtime shuts down.
     receiver
         .await
-        .unwrap_or_else(|_| Err(Error::Lost(LossReason::Closed).into()))
+        .unwrap_or_else(|_| Err(Error::lost(LossReason::Closed).into()))
 }
 
 /// A task that is aborted on drop.

@@ -1,38 +1,88 @@
 //! The leader latch: a candidate in a background task.
 
-use std::ops::ControlFlow;
+use std::future::pending;
+use std::sync::Arc;
 
-use bytes::Bytes;
-use futures_util::future::select;
 use tokio::sync::{oneshot, watch};
-use tokio::task::JoinHandle;
+use tokio::time::timeout;
 
-use super::Election;
-use crate::retry::Backoff;
-use crate::{Error, Grant, LossReason, Session};
+use super::{Election, Leadership};
+use crate::session::HealthReporter;
+use crate::{Error, Grant, LossReason};
 
 impl Election {
-    /// Campaigns in the background, and again after each loss. The latch of a
-    /// [handle](crate::Baton) outlives any outage. After a
-    /// [suspension](crate::SessionBuilder::grace), it resumes its leadership by itself.
+    /// Campaigns on the handle's thread, as [`run`](Self::run) does: again after each loss, through
+    /// any outage, and until a permanent error such as a denial [ends](LeaderLatch::ended) it.
     ///
-    /// Dropping the latch resigns in the background. At a [shutdown](Session::shutdown), the latch
-    /// stops leading at once, and resigns when it is dropped or after the
-    /// [stop timeout](crate::SessionBuilder::leader_stop_timeout).
+    /// Dropping the latch resigns in the background. At a [shutdown](crate::Baton::shutdown), the
+    /// latch stops leading at once, and resigns when it is dropped or after the
+    /// [stop timeout](crate::BatonBuilder::leader_stop_timeout).
     pub fn latch(&self, value: impl AsRef<[u8]>) -> LeaderLatch {
-        let (current, receiver) = watch::channel(None);
+        let (publisher, current) = watch::channel(None);
+        let (finish, result) = watch::channel(None);
         let (stop, stopped) = oneshot::channel();
-        let campaigns = Campaigns {
-            election: self.clone(),
-            value: Bytes::copy_from_slice(value.as_ref()),
-            current,
-            stopped,
-        };
+        let (election, value) = (self.clone(), value.as_ref().to_vec());
+        let health = self.baton.health_reporter();
+        let _health = health.clone();
+        self.baton.spawn(async move {
+            let lead = |leadership| publish(leadership, publisher.clone());
+            let result = tokio::select! {
+                biased;
+                _ = stopped => None,
+                result = election.run(value, lead) => Some(result),
+            };
+            match &result {
+                Some(Ok(())) => {}
+                Some(Err(error)) => {
+                    tracing::warn!(name = %election.name, "the leader latch has ended: {error}");
+                    health.fail(error.clone());
+                }
+                None => election.withdrawn().await,
+            }
+            drop(health);
+            finish.send_replace(Some(result.unwrap_or(Ok(()))));
+        });
         LeaderLatch {
-            current: receiver,
+            current,
+            result,
             stop,
-            task: tokio::spawn(campaigns.run()),
+            _health,
         }
+    }
+
+    /// Waits for the release of a campaign that was dropped.
+    async fn withdrawn(&self) {
+        let (Some(session), names) = (self.baton.current(), [self.name.clone()]) else {
+            return;
+        };
+        let released = self.baton.context().releases.finished(&names, true);
+        tokio::select! {
+            biased;
+            _ = timeout(self.baton.close_timeout(), released) => {}
+            _ = session.lost() => {}
+        }
+    }
+}
+
+/// The callback of a latch.
+async fn publish(
+    leadership: Arc<Leadership>,
+    publisher: watch::Sender<Option<Grant>>,
+) -> anyhow::Result<()> {
+    publisher.send_replace(Some(leadership.grant().clone()));
+    let published = Published(publisher);
+    leadership.lost().await;
+    drop(published);
+    // In a shutdown, work that began after `is_leader` may still be running.
+    pending().await
+}
+
+/// Withdraws a published grant when it is dropped.
+struct Published(watch::Sender<Option<Grant>>);
+
+impl Drop for Published {
+    fn drop(&mut self) {
+        self.0.send_replace(None);
     }
 }
 
@@ -40,9 +90,11 @@ impl Election {
 #[derive(Debug)]
 pub struct LeaderLatch {
     current: watch::Receiver<Option<Grant>>,
+    result: watch::Receiver<Option<Result<(), Error>>>,
     /// Dropping this ends the task.
     stop: oneshot::Sender<()>,
-    task: JoinHandle<()>,
+    /// Reports the error for as long as the application has the latch.
+    _health: HealthReporter,
 }
 
 impl LeaderLatch {
@@ -53,102 +105,35 @@ impl LeaderLatch {
     }
 
     /// Returns the leadership for fenced writes, or `None` while this candidate does not lead.
+    /// The grant [delays the resignation](Grant#work-delays-the-release), so keep it only for one task.
     pub fn leadership(&self) -> Option<Grant> {
         self.current.borrow().clone().filter(Grant::is_held)
     }
 
     /// Returns a receiver of the leadership, which is `None` while this candidate does not lead. It closes when the latch ends.
+    /// Borrow the value only briefly, because a borrow blocks the handle's thread.
     pub fn changes(&self) -> watch::Receiver<Option<Grant>> {
         self.current.clone()
     }
 
-    /// Resigns or leaves the queue, and waits until that is done or the session has ended.
+    /// Waits until the latch has ended, and returns `Ok` after a shutdown. Cancel safe.
+    ///
+    /// # Errors
+    /// The permanent errors of [`Election::run`]. [`Baton::health`](crate::Baton::health) also
+    /// returns that error until the latch is dropped.
+    pub async fn ended(&self) -> Result<(), Error> {
+        let mut result = self.result.clone();
+        let result = result.wait_for(Option::is_some).await;
+        let result = result.ok().and_then(|it| it.clone());
+        result.unwrap_or(Err(Error::lost(LossReason::Closed)))
+    }
+
+    /// Resigns or leaves the queue, and waits until that is done or the session has ended. Does not
+    /// wait for clones of the grant.
     ///
     /// Dropping the future doesn't stop this.
-    pub async fn close(self) {
+    pub async fn close(mut self) {
         drop(self.stop);
-        let _ = self.task.await;
-    }
-}
-
-/// The task of a latch.
-struct Campaigns {
-    election: Election,
-    value: Bytes,
-    current: watch::Sender<Option<Grant>>,
-    stopped: oneshot::Receiver<()>,
-}
-
-impl Campaigns {
-    async fn run(mut self) {
-        let Election { binding, name, .. } = self.election.clone();
-        let mut backoff = Backoff::new();
-        loop {
-            let session = tokio::select! {
-                biased;
-                _ = &mut self.stopped => return,
-                session = binding.next_session() => session,
-            };
-            let term = match session {
-                Ok(session) => self.serve_term(&session).await,
-                Err(error) => Err(error),
-            };
-            match term {
-                Ok(ControlFlow::Break(())) => return,
-                Ok(ControlFlow::Continue(())) => backoff = Backoff::new(),
-                Err(Error::Lost(LossReason::Removed)) => {}
-                Err(error @ (Error::Lost(_) | Error::Invalid(_))) if !binding.outlives(&error) => {
-                    if !matches!(error, Error::Lost(LossReason::Closed)) {
-                        tracing::warn!(%name, "the leader latch has stopped campaigning: {error}");
-                    }
-                    return;
-                }
-                Err(error) => {
-                    tracing::warn!(%name, "retrying campaign: {error}");
-                    backoff.pause().await;
-                }
-            }
-        }
-    }
-
-    /// Campaigns, and leads for one term. Breaks if the latch was dropped.
-    async fn serve_term(&mut self, session: &Session) -> Result<ControlFlow<()>, Error> {
-        let (over, withdrawn) = oneshot::channel();
-        let campaign = self.election.campaign_in(session, &self.value).over(over);
-        let mut leadership = tokio::select! {
-            biased;
-            _ = &mut self.stopped => {
-                select(withdrawn, session.lost()).await;
-                return Ok(ControlFlow::Break(()));
-            }
-            campaign = campaign => campaign?,
-        };
-        let term = async {
-            loop {
-                self.current.send_replace(Some(leadership.grant().clone()));
-                leadership.lost().await;
-                self.current.send_replace(None);
-                // In a shutdown, work that began after `is_leader` may still be running.
-                leadership.ended().await;
-                if !leadership.is_suspended() || leadership.resume().await.is_err() {
-                    break;
-                }
-            }
-        };
-        let is_over = tokio::select! {
-            biased;
-            _ = &mut self.stopped => true,
-            () = term => false,
-        };
-        if is_over {
-            self.current.send_replace(None);
-            let _ = leadership.resign().await;
-            return Ok(ControlFlow::Break(()));
-        }
-        if leadership.ended().now() == Some(LossReason::MaxHold) {
-            // Dropping the guard now would take the margin from work that is still stopping.
-            leadership.hold.ended().await;
-        }
-        Ok(ControlFlow::Continue(()))
+        let _ = self.result.wait_for(Option::is_some).await;
     }
 }

@@ -1,6 +1,5 @@
-//! Candidates that run a callback in each term: rule 5 of "Outages" in `docs/session-protocol.md`.
+//! Candidates that run a callback in each term: "Campaigns" in `docs/session-protocol.md`.
 
-use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +10,7 @@ use tracing::Instrument;
 use super::{Election, Leadership};
 use crate::hold::Hold;
 use crate::retry::is_caused_by_outage;
-use crate::session::{Enclosing, Running, ok_if_closed};
+use crate::session::{Enclosing, ok_if_closed};
 use crate::{Error, LossReason};
 
 /// A candidate pauses after a shorter term, so that a failing leader does not flood the Raft log.
@@ -33,8 +32,7 @@ enum Next {
 }
 
 impl Election {
-    /// Campaigns, and runs `work` whenever this candidate leads. The election of a
-    /// [handle](crate::Baton) outlives any outage.
+    /// Campaigns, and runs `work` whenever this candidate leads. The campaign outlives any outage.
     ///
     /// ```no_run
     /// # use std::time::Duration;
@@ -51,13 +49,17 @@ impl Election {
     /// | Event | The candidate |
     /// | --- | --- |
     /// | The leadership is lost | Drops `work`, and campaigns again |
-    /// | The session is [suspended](crate::SessionBuilder::grace) | Drops `work`, and runs it again with the same token once the cluster confirms the term |
+    /// | The session is [suspended](crate::BatonBuilder::grace) | Drops `work`, and runs it again with the same token once the cluster confirms the term |
     /// | `work` fails because of an outage, also as the cause of another error | Runs it again after 200 to 400 ms. It keeps its term only with a grace period |
     /// | `work` fails after the loss signal | Logs the error, and continues as after the loss |
+    /// | `work` [steps down](Leadership::step_down) or [hands over](Leadership::hand_over) | Drops `work`, and campaigns again |
     /// | `work` fails otherwise, or returns `Ok` | Resigns, and returns the result |
-    /// | The handle is [shut down](crate::Baton::shutdown) | Fires the [loss signal](crate::Grant::lost), drops `work` after the [stop timeout](crate::SessionBuilder::leader_stop_timeout), resigns and returns `Ok` |
+    /// | The handle is [shut down](crate::Baton::shutdown) | Fires the [loss signal](crate::Grant::lost), drops `work` after the [stop timeout](crate::BatonBuilder::leader_stop_timeout), resigns and returns `Ok` |
     ///
-    /// Tasks that `work` has [spawned](crate::Grant::spawn) are cancelled before it runs again.
+    /// Tasks that `work` has [spawned](crate::Grant::spawn) are cancelled before it runs again. A
+    /// clone of its argument or grant, or a call that blocks its thread,
+    /// [delays the resignation](crate::Grant#work-delays-the-release).
+    ///
     /// You can drop the future at any time: that drops `work`, and resigns in the background.
     ///
     /// Inside `tokio::spawn`, write `async move` and capture only owned values. The compiler cannot
@@ -74,16 +76,23 @@ impl Election {
     ) -> Result<(), Error> {
         let mut terms = Terms::new(self, value.as_ref());
         loop {
-            let leadership = match terms.next().await {
-                Ok(leadership) => leadership,
-                Err(error) => return ok_if_closed(Err(error)),
+            let mut hold = match terms.next().await {
+                Ok(hold) => hold,
+                Err(error) => return ok_if_closed(Err(error.naming(self.name.as_str()))),
             };
-            let Ok(running) = leadership.begin_work() else {
+            let Ok(running) = hold.grant.begin_work() else {
                 continue;
             };
-            let result = leadership.perform(&running, work(leadership.clone())).await;
-            let result = result.map(|it| it.map_err(Error::of_application));
-            let next = leadership.conclude(result).await;
+            let (loan, in_use) = hold.lend();
+            let leadership = Arc::new_cyclic(|shared| Leadership {
+                hold: loan,
+                shared: shared.clone(),
+            });
+            // Boxed, because nested recipes would exceed the compiler's recursion limit.
+            let run = Box::pin(work(leadership)).instrument(hold.span.clone());
+            let result = hold.grant.enclose(Vec::new(), run).await.ok();
+            drop(in_use);
+            let next = conclude(hold, result.map(|it| it.map_err(Error::of_application))).await;
             drop(running);
             match next {
                 Next::Resume(hold) => terms.resumed = Some(hold),
@@ -100,34 +109,6 @@ impl Election {
                     return Enclosing::current().check().and(result);
                 }
             }
-        }
-    }
-
-    /// Like [`run`](Self::run), but `work` cannot fail. If it returns `Continue`, the candidate
-    /// resigns and joins the end of the queue again. If it returns `Break`, the call returns.
-    ///
-    /// # Errors
-    /// [`Error::Lost`] at a shutdown, when an enclosing hold is lost, or when the session of a
-    /// [`Session::election`](crate::Session::election) has ended; and the same as
-    /// [`campaign`](Self::campaign).
-    pub async fn lead<F, T>(
-        &self,
-        value: impl AsRef<[u8]>,
-        mut work: impl FnMut(Arc<Leadership>) -> F,
-    ) -> Result<T, Error>
-    where
-        F: Future<Output = ControlFlow<T>>,
-    {
-        let mut terms = Terms::new(self, value.as_ref());
-        loop {
-            let leadership = terms.next().await?;
-            let running = leadership.begin_work()?;
-            let done = leadership.perform(&running, work(leadership.clone())).await;
-            if let Some(ControlFlow::Break(result)) = done {
-                let _ = leadership.hold.release().await;
-                return Enclosing::current().check().map(|()| result);
-            }
-            terms.resumed = leadership.resume_or_resign().await;
         }
     }
 }
@@ -158,97 +139,90 @@ impl<'a> Terms<'a> {
     }
 
     /// Waits until the candidate leads.
-    async fn next(&mut self) -> Result<Arc<Leadership>, Error> {
+    async fn next(&mut self) -> Result<Hold, Error> {
         if let Some(hold) = self.resumed.take() {
-            return Ok(Arc::new(Leadership { hold }));
+            return Ok(hold);
         }
         self.pause_if_short().await;
         let (election, value) = (self.election, &self.value);
         let campaign = |session| election.campaign_in(&session, value).into_future();
         let leadership = loop {
-            match election.binding.persist(campaign).await {
+            match election.baton.persist(campaign).await {
                 // The candidate's key was deleted, but the session is alive.
-                Err(Error::Lost(LossReason::Removed)) => {}
+                Err(error) if error.loss() == Some(LossReason::Removed) => {}
                 campaigned => break campaigned?,
             }
         };
         self.last_began = Some(Instant::now());
-        Ok(Arc::new(leadership))
+        Ok(leadership.hold)
     }
 }
 
-impl Leadership {
-    /// Runs a callback's future. Returns `None` if it was dropped.
-    async fn perform<F: Future>(&self, running: &Running, work: F) -> Option<F::Output> {
-        // Boxed, because nested recipes would exceed the compiler's recursion limit.
-        let work = Box::pin(work).instrument(self.hold.span.clone());
+/// Decides by the state of the hold, and only then by the callback's result. That is `None` if the
+/// callback was dropped.
+async fn conclude(hold: Hold, result: Option<Result<(), Error>>) -> Next {
+    let name = hold.grant.fence().name.clone();
+    let log = |error: &Error| tracing::warn!(name, "the leader's work failed: {error:#}");
+    let result = match result {
+        Some(result) if hold.grant.is_held() => result,
+        result => {
+            result.and_then(Result::err).inspect(log);
+            return resume_or_resign(hold).await;
+        }
+    };
+    if let Err(error) = &result
+        && is_caused_by_outage(error)
+    {
+        log(error);
+        return confirm_or_resign(hold).await;
+    }
+    match hold.release().await.err().and_then(|it| it.loss()) {
+        // The leadership was lost before the callback ended, but its signal had not arrived.
+        Some(LossReason::Removed | LossReason::Revoked) => {
+            result.err().inspect(log);
+            Next::Campaign
+        }
+        _ => Next::Return(result),
+    }
+}
+
+/// Keeps the term if it was suspended and the cluster confirms it.
+async fn resume_or_resign(hold: Hold) -> Next {
+    if hold.grant.is_suspended() {
         tokio::select! {
             biased;
-            () = self.session().shared().shutdown.closing_with(false) => None,
-            done = running.cancellable(self.enclose(Vec::new(), work)) => done.ok(),
+            () = hold.unused() => {}
+            _ = hold.grant.lost_for_good() => {}
         }
-    }
-
-    /// Returns the hold if it was suspended and the cluster confirms it, and otherwise releases it.
-    async fn resume_or_resign(&self) -> Option<Hold> {
-        if self.is_suspended()
-            && let Ok(hold) = self.hold.resumed().await
-        {
-            return Some(hold);
-        }
-        // Release explicitly, because the callback may have leaked a clone of the `Arc`.
-        let _ = self.hold.release().await;
-        None
-    }
-
-    /// Decides by the state of the hold, and only then by the callback's result.
-    async fn conclude(&self, result: Option<Result<(), Error>>) -> Next {
-        let log = |error: &Error| {
-            tracing::warn!(
-                name = self.fence().name,
-                "the leader's work failed: {error:#}"
-            );
-        };
-        let result = match result {
-            Some(result) if self.is_held() => result,
-            result => {
-                result.and_then(Result::err).inspect(log);
-                return self
-                    .resume_or_resign()
-                    .await
-                    .map_or(Next::Campaign, Next::Resume);
-            }
-        };
-        if let Err(error) = &result
-            && is_caused_by_outage(error)
-        {
-            log(error);
-            return self.confirm_or_resign().await;
-        }
-        match self.hold.release().await {
-            // The leadership was lost before the callback ended, but its signal had not arrived.
-            Err(Error::Lost(LossReason::Removed | LossReason::Revoked)) => {
-                result.err().inspect(log);
-                Next::Campaign
-            }
-            _ => Next::Return(result),
-        }
-    }
-
-    /// Keeps the term after an outage error if the session has a grace period.
-    async fn confirm_or_resign(&self) -> Next {
-        if self.session().shared().grace.is_zero() {
-            let _ = self.hold.release().await;
-            return Next::Pause;
-        }
-        let Ok(hold) = self.hold.regranted().await else {
-            return Next::Campaign;
-        };
-        pause().await;
         if let Ok(resumed) = hold.resumed().await {
             return Next::Resume(resumed);
         }
-        let _ = hold.release().await;
-        Next::Campaign
+    } else if hold.grant.ended().now() == Some(LossReason::MaxHold) {
+        // Work that has only asked a latch whether it leads gets the margin.
+        sleep(hold.grant.session().shared().margin).await;
     }
+    let _ = hold.release().await;
+    Next::Campaign
+}
+
+/// Keeps the term after an outage error if the session has a grace period.
+async fn confirm_or_resign(hold: Hold) -> Next {
+    if hold.grant.session().shared().grace.is_zero() {
+        let _ = hold.release().await;
+        return Next::Pause;
+    }
+    let Ok(next) = hold.regranted().await else {
+        return Next::Campaign;
+    };
+    pause().await;
+    let is_unused = tokio::select! {
+        biased;
+        () = hold.unused() => true,
+        _ = next.grant.lost() => false,
+    };
+    if is_unused && let Ok(resumed) = next.resumed().await {
+        return Next::Resume(resumed);
+    }
+    let _ = next.release().await;
+    Next::Campaign
 }

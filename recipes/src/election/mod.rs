@@ -6,17 +6,17 @@ mod observe;
 mod priority;
 
 use std::ops::Deref;
+use std::sync::Weak;
 use std::time::Duration;
 
 use baton_client::Get;
 use futures_util::stream::BoxStream;
 
-use crate::hold::{Hold, Kind, resume_method};
+use crate::hold::{Hold, Kind, Source, resume_method};
 use crate::mutex::{LockInfo, Waiter};
 use crate::resource::{Recipe, Resource, client_for};
 use crate::response::revision;
-use crate::session::Binding;
-use crate::{Acquire, Error, Grant, Name, Session, SessionManager, Token};
+use crate::{Acquire, Baton, Error, Grant, Name, Token};
 
 pub use latch::LeaderLatch;
 pub use observe::{Leader, LeaderEvent, LeaderObserver};
@@ -27,30 +27,17 @@ pub use priority::Candidate;
 /// Candidates lead in FIFO order. A leader stays until it resigns or its session ends.
 #[derive(Clone, Debug)]
 pub struct Election {
-    binding: Binding,
+    baton: Baton,
     name: Name,
     max_hold: Option<Duration>,
     priority: Option<u16>,
 }
 
-impl SessionManager {
+impl Baton {
     /// Returns the election with this name. An invalid name is reported by the first request.
     pub fn election(&self, name: impl Into<Name>) -> Election {
-        Binding::from(self).election(name)
-    }
-}
-
-impl Session {
-    /// Like [`SessionManager::election`], but the result ends with this session.
-    pub fn election(&self, name: impl Into<Name>) -> Election {
-        Binding::from(self).election(name)
-    }
-}
-
-impl Binding {
-    fn election(self, name: impl Into<Name>) -> Election {
         Election {
-            binding: self,
+            baton: self.clone(),
             name: name.into(),
             max_hold: None,
             priority: None,
@@ -61,7 +48,7 @@ impl Binding {
 impl Election {
     fn client(&self) -> baton_client::Client {
         client_for(
-            self.binding.client(),
+            self.baton.client(),
             Resource::new(Recipe::Election, self.name.as_str()),
         )
     }
@@ -79,7 +66,7 @@ impl Election {
         &self.name
     }
 
-    /// Joins the election and waits until this candidate leads. Observers see `value`. A [resumed](crate::SessionBuilder::resume)
+    /// Joins the election and waits until this candidate leads. Observers see `value`. A [resumed](crate::BatonBuilder::resume)
     /// session that is already a candidate keeps its position and gets this value. The wait
     /// continues through an outage, as in [`Mutex::lock`](crate::Mutex::lock).
     ///
@@ -90,11 +77,11 @@ impl Election {
     /// [`Error::Invalid`] for an invalid name; [`Error::Client`] if the server rejects the request. No key is left behind in any of
     /// these cases.
     pub fn campaign(&self, value: impl AsRef<[u8]>) -> Acquire<Leadership> {
-        self.campaign_in(self.binding.clone(), value.as_ref())
+        self.campaign_in(&self.baton, value.as_ref())
     }
 
-    fn campaign_in(&self, binding: impl Into<Binding>, value: &[u8]) -> Acquire<Leadership> {
-        let campaign = Acquire::new(binding, &self.name, Kind::Election);
+    fn campaign_in(&self, baton: impl Source, value: &[u8]) -> Acquire<Leadership> {
+        let campaign = Acquire::new(baton, &self.name, Kind::Election);
         let campaign = campaign.value(value).max_hold(self.max_hold);
         self.priority.into_iter().fold(campaign, Acquire::priority)
     }
@@ -160,11 +147,14 @@ impl Election {
 #[must_use = "the leader resigns immediately when this is dropped"]
 pub struct Leadership {
     hold: Hold,
+    /// The `Arc` in which [`Election::run`] shares this guard.
+    shared: Weak<Self>,
 }
 
 impl From<Hold> for Leadership {
     fn from(hold: Hold) -> Self {
-        Self { hold }
+        let shared = Weak::new();
+        Self { hold, shared }
     }
 }
 
@@ -200,9 +190,16 @@ impl Leadership {
         self.set_value(value).await
     }
 
+    /// Ends this term from inside [`Election::run`], which drops its callback and campaigns again
+    /// from the end of the queue. To end the campaign instead, return from the callback.
+    pub async fn step_down(&self) {
+        self.hold.end().await;
+    }
+
     /// Resigns and returns a revision at which the key was gone. Retries until the outcome is known or the session ends.
     ///
-    /// Dropping the future doesn't stop this.
+    /// A live clone of the grant [delays the release](Grant#work-delays-the-release). The call then
+    /// returns 0 after at most 1 s. Dropping the future doesn't stop the release.
     ///
     /// # Errors
     /// [`Error::Lost`] if the leadership had already ended, or if the session is lost or suspended

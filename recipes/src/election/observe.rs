@@ -16,6 +16,7 @@ use crate::{Error, Name};
 
 /// The leader as of one revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Leader {
     /// The candidate.
     pub candidate: Waiter,
@@ -24,8 +25,8 @@ pub struct Leader {
 }
 
 /// A change of leadership, as reported by [`Election::observe`].
-// Released programs match on this exhaustively: it cannot gain a variant or become `#[non_exhaustive]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum LeaderEvent {
     /// There is a new leader.
     Elected(Leader),

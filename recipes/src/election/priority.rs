@@ -156,15 +156,13 @@ impl Campaign {
             error = foreign_keys::until_collision(self.request.session.shared(), &self.request.name) => return Err(error),
         };
         // A wait in an outage also reaches its timeout, so the cluster must have responded since.
-        if let Err(Error::TimedOut(_)) = led {
+        if let Err(Error::TimedOut { .. }) = led {
             self.request.session.shared().live().await?;
             candidacy.release().await?;
         }
         let leadership = led?;
-        // The leader need not wait for its candidacy to be deleted.
-        self.request.session.shared().spawn(async move {
-            let _ = candidacy.release().await;
-        });
+        // Otherwise the leader would also be listed as a waiting candidate.
+        let _ = candidacy.release().await;
         Ok(leadership)
     }
 
@@ -246,33 +244,62 @@ impl Campaign {
 }
 
 impl Leadership {
-    /// Hands the leadership over to a candidate [with a priority](Election::campaign_with_priority), regardless of its rank. The
-    /// handover is one transaction, so there is exactly one leader at every revision. Stop all leader-only work before you call
-    /// this. Returns the revision from which the successor leads.
+    /// Hands the leadership over to a candidate [with a priority](Election::campaign_with_priority),
+    /// regardless of its rank. There is at most one leader at every revision. Returns the revision
+    /// from which the successor leads.
+    ///
+    /// If [other work uses the term](crate::Grant#work-delays-the-release), the call first fires the
+    /// loss signal and waits for that work. The term then ends even if the handover fails.
     ///
     /// If the future is dropped early, the outcome is unknown.
     ///
     /// # Errors
-    /// [`Error::NoSuccessor`] if `to` is not such a candidate, or candidates without a priority are waiting; [`Error::Client`] if
-    /// the server rejects the request. This leadership continues in both cases. [`Error::Lost`] if it had already ended.
+    /// [`Error::NoSuccessor`] if `to` is not such a candidate, or candidates without a priority are
+    /// waiting; [`Error::Client`] if the server rejects the request; [`Error::Lost`] if the term had
+    /// ended; [`Error::InUse`] if work outlasts the [stop timeout](crate::BatonBuilder::leader_stop_timeout),
+    /// in which case the handover follows once that work and this guard are dropped.
     pub async fn hand_over(&self, to: SessionId) -> Result<i64, Error> {
-        let fence = self.fence();
-        let name = &fence.name;
+        let Fence {
+            name,
+            key,
+            token,
+            session,
+            ..
+        } = self.fence();
         let missing = || Error::NoSuccessor {
-            election: fence.name.clone(),
+            election: name.clone(),
             session: to,
         };
-        let client = self.session().client();
-        let waiting = client.get(get_candidates(name)).await?;
-        let mut waiting = waiting.kvs.into_iter();
+        let newest = Get::prefix(keys::prefix(name)).last_created().keys_only();
+        let read = Txn::new().then(get_candidates(name)).then(newest);
+        let mut found = reads(self.session().client().txn(read).await?);
+        let mut waiting = found.next().into_iter().flatten();
         let candidate = waiting.find(|candidate| candidate.lease == to.lease());
-        let candidate = candidate.ok_or_else(missing)?;
+        let has_waiter = found
+            .flatten()
+            .any(|it| it.create_revision > token.revision());
+        let candidate = candidate.filter(|_| !has_waiter).ok_or_else(missing)?;
+        let own = Bytes::from(key.clone());
         let successor = keys::waiter(name.as_bytes(), to.lease());
-        let own = Bytes::from(fence.key.clone());
-        let request = election::hand_over(name, &own, fence.token.revision(), &candidate);
-        let txn = Txn { request }
-            .or_else(Get::key(&own).keys_only())
-            .or_else(Get::key(&successor).keys_only());
-        self.hold.end_by(txn).await?.ok_or_else(missing)
+        let requests = match to == *session {
+            true => election::hand_over_in_session(name, &own, token.revision(), &candidate).into(),
+            false => vec![election::hand_over(
+                name,
+                &own,
+                token.revision(),
+                &candidate,
+            )],
+        };
+        let txns = requests.into_iter().map(|request| {
+            Txn { request }
+                .or_else(Get::key(&own).keys_only())
+                .or_else(Get::key(&successor).keys_only())
+        });
+        let shared = self.shared.clone();
+        let is_shared = move || shared.strong_count() > 1;
+        self.hold
+            .hand_over(txns.collect(), is_shared)
+            .await?
+            .ok_or_else(missing)
     }
 }

@@ -9,21 +9,20 @@ use baton_client::BootInstant;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tracing::Span;
 
-use super::attempt::{Attempt, OnEnqueued, Position};
+use super::attempt::{Attempt, Position};
 use super::grant::Grant;
-use super::kind::Kind;
-use super::owner::Hold;
+use super::kind::{Kind, public_name};
+use super::owner::{Hold, OnEnqueued};
 use super::reservation::Reservation;
 use super::waiter::Entry;
 use crate::deadline::{Deadline, within};
 use crate::resource::explain;
-use crate::session::{Binding, Enclosing};
+use crate::session::Enclosing;
 use crate::telemetry::Stage;
-use crate::{Error, LossReason, Name, Session};
+use crate::{Baton, Error, LossReason, Name, Session};
 
 /// A request for a lock, permits or a leadership. Await it to get the guard.
 ///
@@ -33,7 +32,7 @@ use crate::{Error, LossReason, Name, Session};
 /// Cancel safe: dropping it, for example on a timeout, leaves no key behind. The cleanup runs in the background.
 #[must_use = "does nothing unless awaited"]
 pub struct Acquire<G> {
-    binding: Binding,
+    baton: Baton,
     /// Sorted, without duplicates.
     names: Vec<Name>,
     kind: Kind,
@@ -44,7 +43,6 @@ pub struct Acquire<G> {
     max_hold: Option<Duration>,
     /// Shared with the attempts in later sessions.
     on_enqueued: Option<Arc<Mutex<Option<OnEnqueued>>>>,
-    over: Option<oneshot::Sender<()>>,
     /// Replaces the single attempt.
     procedure: Option<Procedure>,
     guard: PhantomData<fn() -> G>,
@@ -60,6 +58,29 @@ pub(crate) struct Request {
     pub(crate) is_try: bool,
 }
 
+/// Where a request gets its session. With a [`Session`], it ends with that session.
+pub(crate) trait Source {
+    fn into_handle(self) -> Baton;
+}
+
+impl Source for Baton {
+    fn into_handle(self) -> Baton {
+        self
+    }
+}
+
+impl Source for &Baton {
+    fn into_handle(self) -> Baton {
+        self.clone()
+    }
+}
+
+impl Source for &Session {
+    fn into_handle(self) -> Baton {
+        self.pinned()
+    }
+}
+
 type Procedure =
     Arc<dyn Fn(Request) -> BoxFuture<'static, Result<Option<Hold>, Error>> + Send + Sync>;
 
@@ -73,14 +94,14 @@ impl<G> std::fmt::Debug for Acquire<G> {
 }
 
 impl<G> Acquire<G> {
-    pub(crate) fn new(binding: impl Into<Binding>, name: &Name, kind: Kind) -> Self {
-        Self::all(binding, vec![name.clone()], kind)
+    pub(crate) fn new(baton: impl Source, name: &Name, kind: Kind) -> Self {
+        Self::all(baton, vec![name.clone()], kind)
     }
 
     /// Requests all of `names` together. They must be sorted and free of duplicates.
-    pub(crate) fn all(binding: impl Into<Binding>, names: Vec<Name>, kind: Kind) -> Self {
+    pub(crate) fn all(baton: impl Source, names: Vec<Name>, kind: Kind) -> Self {
         Self {
-            binding: binding.into(),
+            baton: baton.into_handle(),
             names,
             kind,
             value: Bytes::new(),
@@ -88,7 +109,6 @@ impl<G> Acquire<G> {
             deadline: None,
             max_hold: None,
             on_enqueued: None,
-            over: None,
             procedure: None,
             guard: PhantomData,
         }
@@ -114,8 +134,8 @@ impl<G> Acquire<G> {
     }
 
     /// Limits the hold to this time, counted from the grant. The default is `None`, for no limit. When the time passes, the hold is
-    /// lost with [`LossReason::MaxHold`]. One [margin](crate::SessionBuilder::margin) later it is released even if its guard still
-    /// exists, so that a hung task cannot block other clients. A time of zero fails the request with [`Error::Invalid`].
+    /// lost with [`LossReason::MaxHold`]. One [margin](crate::BatonBuilder::margin) later it is released even if its guard or grant
+    /// still exists, so that a hung task cannot block other clients. A time of zero fails the request with [`Error::Invalid`].
     pub fn max_hold(mut self, time: impl Into<Option<Duration>>) -> Self {
         self.max_hold = time.into();
         self
@@ -130,12 +150,6 @@ impl<G> Acquire<G> {
     /// Calls this function after joining the server's queue, before waiting. Costs one read unless the request acquires at once.
     pub fn on_enqueued(mut self, callback: impl FnOnce(Position) + Send + 'static) -> Self {
         self.on_enqueued = Some(Arc::new(Mutex::new(Some(Box::new(callback)))));
-        self
-    }
-
-    /// Drops `over` when the attempt has ended and its cleanup is complete.
-    pub(crate) fn over(mut self, over: oneshot::Sender<()>) -> Self {
-        self.over = Some(over);
         self
     }
 
@@ -169,6 +183,7 @@ impl<G> Acquire<G> {
     /// ```
     ///
     /// You can drop the future at any time: that drops `body`, and releases in the background.
+    /// Either way, work that `body` has started [delays the release](Grant#work-delays-the-release).
     ///
     /// # Errors
     /// [`Error::Lost`] if the hold was lost before `body` had finished or the release finds it
@@ -181,35 +196,24 @@ impl<G> Acquire<G> {
     where
         F: Future<Output = anyhow::Result<T>>,
     {
-        self.run(body).await?.map_err(Error::of_application)
-    }
-
-    /// Like [`with`](Self::with), but returns any output of `body` unchanged.
-    ///
-    /// # Errors
-    /// As [`with`](Self::with), except for the errors of `body`.
-    pub async fn run<F, T>(self, body: impl FnOnce(Grant) -> F) -> Result<T, Error>
-    where
-        F: Future<Output = T>,
-    {
         let is_exclusive = !matches!(self.kind, Kind::Read | Kind::Permits(_));
         let locks = if is_exclusive {
             self.names.clone()
         } else {
             Vec::new()
         };
-        Box::pin(self.hold()).await?.run(locks, body).await
+        let hold = Box::pin(self.hold()).await?;
+        hold.run(locks, body).await?.map_err(Error::of_application)
     }
 
     async fn hold(self) -> Result<Hold, Error> {
-        if self.timeout == Some(Duration::ZERO) {
-            return self
-                .hold_if_free()
-                .await?
-                .ok_or(Error::TimedOut(Duration::ZERO));
-        }
-        let hold = self.hold_if(Entry::Wait).await?;
-        hold.ok_or(Error::Lost(LossReason::Removed))
+        let (entry, refused) = match self.timeout {
+            Some(Duration::ZERO) => (Entry::IfFree, Error::timed_out()),
+            _ => (Entry::Wait, Error::lost(LossReason::Removed)),
+        };
+        let names = self.names.clone();
+        let hold = self.hold_if(entry).await?;
+        hold.ok_or_else(|| refused.naming(public_name(&names)))
     }
 
     /// Acquires only if there is no need to wait.
@@ -223,19 +227,23 @@ impl<G> Acquire<G> {
         let mut operation = self
             .kind
             .observe(Stage::Acquire, &self.names[0], &Span::current());
-        let (binding, kind, names) = (self.binding.clone(), self.kind, self.names.clone());
+        let (baton, kind, names) = (self.baton.clone(), self.kind, self.names.clone());
         let result = self.hold_in_time(entry).await;
-        let result =
-            result.map_err(|error| explain(error, binding.client(), &kind.resource(&names)));
+        let result = result.map_err(|error| {
+            explain(error, baton.client(), &kind.resource(&names)).naming(public_name(&names))
+        });
         if let Some(operation) = &mut operation {
             operation.outcome = match &result {
                 Ok(Some(hold)) => {
                     operation.set_token(hold.grant.token());
                     "ok"
                 }
-                Ok(None) | Err(Error::TimedOut(_)) => "busy",
-                Err(Error::Lost(LossReason::Closed)) => "cancelled",
-                Err(Error::Lost(_)) => "lost",
+                Ok(None) | Err(Error::TimedOut { .. }) => "busy",
+                Err(Error::Lost {
+                    reason: LossReason::Closed,
+                    ..
+                }) => "cancelled",
+                Err(Error::Lost { .. }) => "lost",
                 Err(_) => "error",
             };
         }
@@ -244,11 +252,11 @@ impl<G> Acquire<G> {
 
     async fn hold_in_time(mut self, entry: Entry) -> Result<Option<Hold>, Error> {
         self.deadline = self.deadline.or_else(|| self.timeout.map(Deadline::after));
-        let (binding, deadline) = (self.binding.clone(), self.deadline);
+        let (baton, deadline) = (self.baton.clone(), self.deadline);
         let is_try = entry != Entry::Wait;
         let hold = move |session| self.fork().hold_in(session, entry.clone());
-        let hold = Box::pin(binding.rejoin(hold));
-        let client = binding.client();
+        let hold = Box::pin(baton.rejoin(hold));
+        let client = baton.client();
         match is_try && deadline.is_none() {
             true => within(client.request_timeout(), client, hold).await,
             false => Deadline::bound(deadline, client, hold).await,
@@ -256,9 +264,9 @@ impl<G> Acquire<G> {
     }
 
     /// Returns a copy for the attempt in one session.
-    fn fork(&mut self) -> Acquire<Hold> {
+    fn fork(&self) -> Acquire<Hold> {
         Acquire {
-            binding: self.binding.clone(),
+            baton: self.baton.clone(),
             names: self.names.clone(),
             kind: self.kind,
             value: self.value.clone(),
@@ -266,7 +274,6 @@ impl<G> Acquire<G> {
             deadline: self.deadline,
             max_hold: self.max_hold,
             on_enqueued: self.on_enqueued.clone(),
-            over: self.over.take(),
             procedure: self.procedure.clone(),
             guard: PhantomData,
         }
@@ -275,7 +282,7 @@ impl<G> Acquire<G> {
     async fn hold_in(self, session: Session, entry: Entry) -> Result<Option<Hold>, Error> {
         let shared = session.shared().clone();
         if let Some(reason) = shared.lost().now() {
-            return Err(Error::Lost(reason));
+            return Err(Error::lost(reason));
         }
         if entry == Entry::Wait && self.deadline.is_none() {
             Enclosing::current().check_deadlock(shared.id, &self.names)?;
@@ -305,7 +312,7 @@ impl<G> Acquire<G> {
         let (shared, waits) = (session.shared(), entry == Entry::Wait);
         let reservation = tokio::select! {
             biased;
-            reason = shared.lost() => return Err(Error::Lost(reason)),
+            reason = shared.lost() => return Err(Error::lost(reason)),
             reservation = Reservation::take(shared, self.kind, &self.names, waits, self.deadline) => reservation,
         };
         let period = shared.live().await?;
@@ -321,13 +328,7 @@ impl<G> Acquire<G> {
             kind: self.kind,
             value: self.value,
             entry,
-            on_enqueued: self.on_enqueued.map(|once| -> OnEnqueued {
-                Box::new(move |position| {
-                    let callback = once.lock().take();
-                    callback.into_iter().for_each(|callback| callback(position));
-                })
-            }),
-            over: self.over,
+            enqueued: None,
             max_hold: self.max_hold,
             deadline: self.deadline,
             period,
@@ -335,7 +336,13 @@ impl<G> Acquire<G> {
             parent: Span::current(),
             enclosing: Enclosing::current(),
         };
-        Hold::start(&session, attempt, reservation).await
+        let on_enqueued = self.on_enqueued.map(|once| -> OnEnqueued {
+            Box::new(move |position| {
+                let callback = once.lock().take();
+                callback.into_iter().for_each(|callback| callback(position));
+            })
+        });
+        Hold::start(&session, attempt, reservation, on_enqueued).await
     }
 }
 

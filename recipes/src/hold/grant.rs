@@ -1,6 +1,7 @@
 //! [`Grant`]: a shareable view of a hold, with fenced writes and release requests.
 
-use std::sync::Arc;
+use std::any::Any;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use baton_client::{Client, Get, Op, Put, Txn, Watch, pb};
@@ -10,7 +11,9 @@ use futures_util::stream::{BoxStream, StreamExt, unfold};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use super::kind::public_name;
 use super::limit::Limit;
+use super::usage::Usage;
 use crate::response::revision;
 use crate::retry::Backoff;
 use crate::session::{Enclosing, Expiry, Holder, Period, Running, Work};
@@ -20,16 +23,30 @@ use crate::{Error, Fence, LossReason, Lost, Name, Session, SessionId, Token};
 pub(crate) struct Signals {
     /// Fires when the hold ends.
     pub(crate) lost: watch::Receiver<Option<LossReason>>,
-    /// Also fires when a shutdown tells a leader to step down.
+    /// Also fires when a shutdown tells the holder to stop.
     pub(crate) stop: watch::Receiver<Option<LossReason>>,
     /// The period in which the grant is valid.
     pub(crate) period: Arc<Period>,
 }
 
-/// A handle to a hold, for fenced writes and for detecting its loss. Clones may outlive the hold; their calls then return errors.
+/// A handle to a hold, for fenced writes and for detecting its loss.
+///
+/// # Work delays the release
+/// A hold ends when its block returns or is cancelled, its guard is dropped or released, or the
+/// handle shuts down. The [loss signal](Self::lost) then fires, and fenced writes fail. But the
+/// hold stays renewed, and **passes to the next waiter only when the last clone of its grant is
+/// dropped**. Work that owns a clone, such as that of [`spawn_blocking`](Self::spawn_blocking),
+/// therefore never overlaps with the next holder's unless the session is lost.
+///
+/// So do not store a clone beyond the work. The [fence](Self::fence), the [token](Self::token) and
+/// the loss signal delay nothing. A delay of 5 s is logged, and one of the close timeout fails
+/// [`Baton::health`](crate::Baton::health). A [maximum hold time](crate::Acquire::max_hold) and the
+/// end of a [grace period](crate::BatonBuilder::grace) release the hold regardless.
 #[derive(Clone)]
 pub struct Grant {
     inner: Arc<GrantInner>,
+    /// `None` for the library's own references, which do not delay the release.
+    pub(super) usage: Option<Usage>,
 }
 
 struct GrantInner {
@@ -41,6 +58,7 @@ struct GrantInner {
     deadlines: Arc<Deadlines>,
     /// Release requests up to this revision were meant for an earlier hold of the session.
     blocked_at: i64,
+    usage: OnceLock<Weak<dyn Any + Send + Sync>>,
 }
 
 /// Everything that ends a hold by the clock. Unlike a grant, it does not keep the session alive.
@@ -89,6 +107,10 @@ impl Holder for GrantInner {
             .remaining()
             .min(self.deadlines.limit.remaining())
     }
+
+    fn usage(&self) -> Option<Usage> {
+        self.usage.get()?.upgrade()
+    }
 }
 
 impl std::fmt::Debug for Grant {
@@ -124,8 +146,27 @@ impl Grant {
             }),
             signals,
             blocked_at,
+            usage: OnceLock::new(),
         });
-        Self { inner }
+        Self { inner, usage: None }
+    }
+
+    /// Makes this grant and its clones keep `usage`.
+    pub(super) fn with_usage(mut self, usage: Usage) -> Self {
+        let _ = self.inner.usage.set(Arc::downgrade(&usage));
+        self.usage = Some(usage);
+        self
+    }
+
+    /// Returns a clone for a block, whose work also delays the release of the enclosing holds.
+    pub(crate) fn for_block(&self) -> Self {
+        let usage = Arc::new((self.usage.clone(), Enclosing::current().usages()));
+        self.clone().with_usage(usage)
+    }
+
+    /// Returns an [`Error::Lost`] that names the resource.
+    pub(super) fn error(&self, reason: LossReason) -> Error {
+        Error::lost(reason).naming(public_name(self.names()))
     }
 
     pub(super) fn names(&self) -> &[Name] {
@@ -163,8 +204,8 @@ impl Grant {
     /// Resolves when the hold ends: it was released, its key was deleted, its session ended, its maximum hold time passed, or an
     /// enclosing hold was lost. A session's deadline passes before the server can grant the lock to another client.
     ///
-    /// A [suspension](crate::SessionBuilder::grace) fires it too, and a leader also gets this
-    /// signal when a [shutdown](Session::shutdown) begins. Cancel safe.
+    /// A [suspension](crate::BatonBuilder::grace) and a [shutdown](crate::Baton::shutdown) fire it
+    /// too. Cancel safe.
     pub fn lost(&self) -> Lost {
         Lost::new(self.inner.signals.stop.clone()).or_at(self.inner.deadlines.clone())
     }
@@ -189,8 +230,7 @@ impl Grant {
     }
 
     /// Spawns a task that runs `work` for as long as this is held. If the hold ends first, `work` is dropped at
-    /// whatever point it has reached. A [shutdown](Session::shutdown) drops only a leader's task,
-    /// after the [stop timeout](crate::SessionBuilder::leader_stop_timeout).
+    /// whatever point it has reached, and the release [waits](Self#work-delays-the-release) for that.
     ///
     /// # Errors
     /// The task returns [`Error::Lost`] if `work` was dropped.
@@ -198,17 +238,31 @@ impl Grant {
     where
         F: Future<Output: Send> + Send + 'static,
     {
-        let lost = self.ended();
+        let grant = self.for_block();
         tokio::spawn(async move {
             tokio::select! {
                 biased;
-                reason = lost => Err(Error::Lost(reason)),
+                reason = grant.ended() => Err(grant.error(reason)),
                 result = work => Ok(result),
             }
         })
     }
 
-    /// Registers work under this hold, which [`Session::close`] waits for.
+    /// Runs `work` on Tokio's blocking pool. The hold [is not released](Self#work-delays-the-release)
+    /// until `work` returns, even if the caller is cancelled. Nothing can interrupt `work`, so give
+    /// a long loop a clone of the grant, and check [`is_held`](Self::is_held).
+    pub fn spawn_blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> JoinHandle<T> {
+        let grant = self.for_block();
+        tokio::task::spawn_blocking(move || {
+            let _in_use = grant;
+            work()
+        })
+    }
+
+    /// Registers work under this hold, which a shutdown waits for.
     ///
     /// # Errors
     /// [`Error::Lost`] if the session is closing, unless the caller is running work already.
@@ -219,8 +273,9 @@ impl Grant {
             grace: Duration::ZERO,
             is_guard: false,
         };
-        let is_nested = Enclosing::current().includes(self.session().id());
-        self.session().shared().shutdown.register(work, is_nested)
+        let is_nested = self.session().shared().runs(&Enclosing::current());
+        let running = self.session().shared().shutdown.register(work, is_nested);
+        running.map_err(|_| self.error(LossReason::Closed))
     }
 
     /// Runs `body` as work under this hold. Inside, waiting for `locks` is a deadlock.
@@ -234,12 +289,12 @@ impl Grant {
     ) -> Result<F::Output, Error> {
         tokio::select! {
             biased;
-            reason = self.ended() => Err(Error::Lost(reason)),
+            reason = self.ended() => Err(self.error(reason)),
             result = Enclosing::current().enclose(self.inner.clone(), locks, body) => Ok(result),
         }
     }
 
-    /// Like [`lost`](Self::lost), but outlasts the request to step down.
+    /// Like [`lost`](Self::lost), but outlasts a shutdown's request to stop.
     pub(crate) fn ended(&self) -> Lost {
         self.inner.lost()
     }
@@ -250,7 +305,7 @@ impl Grant {
     }
 
     /// Resolves when the hold has ended and cannot be resumed. Cancel safe.
-    pub(super) async fn lost_for_good(&self) -> LossReason {
+    pub(crate) async fn lost_for_good(&self) -> LossReason {
         let mut lost = self.inner.signals.lost.clone();
         let is_final = |it: &Option<_>| it.is_some_and(|it| it != LossReason::Suspended);
         let reason = lost.wait_for(is_final).await.ok().and_then(|it| *it);
@@ -287,8 +342,9 @@ impl Grant {
 
     pub(crate) fn check_held(&self) -> Result<(), Error> {
         match self.inner.loss() {
-            Some(reason) => Err(Error::Lost(reason)),
-            None => self.enclosing().check(),
+            Some(reason) => Err(self.error(reason)),
+            None if self.enclosing().is_lost() => Err(self.error(LossReason::Enclosing)),
+            None => Ok(()),
         }
     }
 
@@ -390,8 +446,9 @@ impl Grant {
     ///
     /// The stream stays open after the hold has ended. It can be dropped at any time.
     pub fn revocations(&self) -> BoxStream<'static, String> {
+        let (inner, usage) = (self.inner.clone(), None);
         let requests = unfold(
-            (self.clone(), self.inner.blocked_at),
+            (Self { inner, usage }, self.inner.blocked_at),
             |(grant, since)| async move {
                 let (reason, at) = grant.next_release_request(since).await;
                 Some((reason, (grant, at)))

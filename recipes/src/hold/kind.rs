@@ -1,5 +1,6 @@
 //! The kinds of holds, and the validation of a request for each.
 
+use baton_recipes_core::RESERVED;
 use baton_recipes_core::wait_queue::lock::MULTI_LOCK_MAX;
 use baton_recipes_core::wait_queue::{Mode, keys, semaphore};
 use tracing::Span;
@@ -61,16 +62,14 @@ impl Kind {
 
     /// Returns the recipe that a hold of `names` belongs to.
     pub(super) fn resource(self, names: &[Name]) -> Resource {
-        let (recipe, name) = match (self, names[0].as_str()) {
-            (Self::Election | Self::Candidate { .. }, name) => (Recipe::Election, name),
-            (Self::Mutex | Self::MultiLock | Self::Read | Self::Write, name) => {
-                (Recipe::Lock, name)
-            }
-            (Self::Permits(_), directory) => (Recipe::Semaphore, owner(directory)),
-            (Self::Once, directory) => (Recipe::Once, owner(directory)),
-            (Self::Queue, directory) => (Recipe::Queue, owner(directory)),
+        let recipe = match self {
+            Self::Election | Self::Candidate { .. } => Recipe::Election,
+            Self::Mutex | Self::MultiLock | Self::Read | Self::Write => Recipe::Lock,
+            Self::Permits(_) => Recipe::Semaphore,
+            Self::Once => Recipe::Once,
+            Self::Queue => Recipe::Queue,
         };
-        Resource::new(recipe, name).and(names[1..].iter().map(Name::as_str))
+        Resource::new(recipe, public_name(names)).and(names[1..].iter().map(Name::as_str))
     }
 
     pub(super) fn mode(self) -> Mode {
@@ -106,7 +105,9 @@ impl Kind {
     }
 }
 
-/// Returns `NAME` of a reserved directory that starts with `baton.recipes/KIND/NAME`.
-fn owner(directory: &str) -> &str {
-    directory.split('/').nth(2).unwrap_or(directory)
+/// Returns the application's name for a hold. A reserved one starts with `baton.recipes/KIND/NAME`.
+pub(super) fn public_name(names: &[Name]) -> &str {
+    let name = names[0].as_str();
+    let reserved = name.strip_prefix(RESERVED);
+    reserved.and_then(|it| it.split('/').nth(1)).unwrap_or(name)
 }

@@ -3,24 +3,31 @@
 use std::sync::Arc;
 
 use baton_client::Txn;
-use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::sleep;
 use tracing::{Instrument, Span};
 
-use super::attempt::{Attempt, Command, Granted, Reply};
+use super::attempt::{Attempt, Position};
 use super::grant::Grant;
+use super::kind::public_name;
 use super::reservation::Reservation;
-use crate::session::{Enclosing, Interest, Running};
+use super::serve::{Command, Granted, Handover, Reply};
+use super::usage::{BRIEF_WAIT, Usage, Users};
+use crate::session::{Enclosing, Interest};
 use crate::{Error, Fence, LossReason, Name, Session};
+
+pub(super) type OnEnqueued = Box<dyn FnOnce(Position) + Send>;
 
 /// The owner of a hold. Dropping it releases the hold in the background.
 pub struct Hold {
     pub(crate) grant: Grant,
     pub(crate) span: Span,
-    commands: mpsc::UnboundedSender<Command>,
-    /// Shared with the next owner of a resumed or downgraded hold.
+    users: Users,
+    /// Shared with the grant, and with the next owner of a resumed or downgraded hold.
     interest: Arc<Interest>,
-    in_use: Mutex<Option<Running>>,
+    commands: mpsc::WeakUnboundedSender<Command>,
+    /// Keeps the channel open. `None` in a [loan](Self::lend).
+    owner: Option<mpsc::UnboundedSender<Command>>,
 }
 
 impl std::fmt::Debug for Hold {
@@ -34,7 +41,7 @@ impl std::fmt::Debug for Hold {
 /// Defines the `resume` method of a guard with the field `hold`.
 macro_rules! resume_method {
     () => {
-        /// Waits for the verdict on a [suspension](crate::SessionBuilder::grace). If the cluster
+        /// Waits for the verdict on a [suspension](crate::BatonBuilder::grace). If the cluster
         /// confirms the hold, the guard is valid again, with the same fencing token and a new
         /// [loss signal](crate::Grant::lost). Earlier signals, clones of the earlier
         /// [`Grant`](crate::Grant) and nested holds stay lost. A valid guard returns at once.
@@ -56,21 +63,37 @@ impl Hold {
     /// Spawns the attempt's task and waits for its result. Returns `None` if the conditions for joining did not hold.
     pub(super) async fn start(
         session: &Session,
-        attempt: Attempt,
+        mut attempt: Attempt,
         reservation: Reservation,
+        on_enqueued: Option<OnEnqueued>,
     ) -> Result<Option<Self>, Error> {
         let (reply, response) = oneshot::channel();
         let (commands, received) = mpsc::unbounded_channel();
         let (names, enclosing) = (attempt.names.clone(), attempt.enclosing.clone());
         let shared = session.shared().clone();
-        let (interest, running) = shared.releases.track(names.clone());
-        tokio::spawn(attempt.run(running, shared, reservation, reply, received));
+        let (interest, running) = shared.context.releases.track(names.clone());
+        let on_enqueued = on_enqueued.map(|callback| {
+            let (sender, position) = oneshot::channel();
+            attempt.enqueued = Some(sender);
+            (callback, position)
+        });
+        session
+            .shared()
+            .spawn(attempt.run(running, shared, reservation, reply, received));
+        let response = async {
+            // The callback is the application's, so it must not run on the handle's thread.
+            if let Some((callback, position)) = on_enqueued
+                && let Ok(position) = position.await
+            {
+                callback(position);
+            }
+            response.await
+        };
         let granted = tokio::select! {
             biased;
-            // The task is dropped if the runtime shuts down.
-            granted = response => granted.unwrap_or(Err(Error::Lost(LossReason::Closed)))?,
+            granted = response => granted.unwrap_or(Err(Error::lost(LossReason::Closed)))?,
             // The task's cleanup outlasts the session.
-            reason = session.shared().lost() => return Err(Error::Lost(reason)),
+            reason = session.shared().lost() => return Err(Error::lost(reason)),
         };
         let interest = Arc::new(interest);
         Ok(granted.map(|it| Self::new(session, names, enclosing, it, commands, interest)))
@@ -91,77 +114,147 @@ impl Hold {
             session: session.id(),
         };
         let fences = names.iter().zip(granted.keys).map(fence).collect();
-        let shutdown = &session.shared().shutdown;
+        let (limit, signals, blocked_at) = (granted.limit, granted.signals, granted.blocked_at);
+        let grant = Grant::new(
+            limit,
+            session.clone(),
+            names,
+            fences,
+            signals,
+            blocked_at,
+            enclosing,
+        );
+        let usage = granted.users.add(interest.clone());
+        drop(granted.in_transit);
         Self {
-            in_use: Mutex::new(shutdown.register_guard(names[0].clone(), Some(granted.token))),
-            grant: Grant::new(
-                granted.limit,
-                session.clone(),
-                names,
-                fences,
-                granted.signals,
-                granted.blocked_at,
-                enclosing,
-            ),
+            grant: grant.with_usage(usage),
             span: granted.span,
-            commands,
+            users: granted.users,
             interest,
+            commands: commands.downgrade(),
+            owner: Some(commands),
         }
     }
 
-    /// See [`Acquire::run`](crate::Acquire::run). Inside, waiting for `locks` is a deadlock.
+    /// Moves the use of the hold to a guard that does not own it. Also returns the use by the work
+    /// that gets that guard, which may drop it early.
+    pub(crate) fn lend(&mut self) -> (Self, Usage) {
+        let loan = Self {
+            grant: self.grant.clone(),
+            span: self.span.clone(),
+            users: self.users.clone(),
+            interest: self.interest.clone(),
+            commands: self.commands.clone(),
+            owner: None,
+        };
+        self.grant.usage = None;
+        (loan, self.users.add(()))
+    }
+
+    /// Resolves when no clone of this grant is left.
+    pub(crate) async fn unused(&self) {
+        self.users.tenure.closed().await;
+    }
+
+    /// See [`Acquire::with`](crate::Acquire::with). Inside, waiting for `locks` is a deadlock.
     pub(super) async fn run<F: Future>(
         self,
         locks: Vec<Name>,
         body: impl FnOnce(Grant) -> F,
     ) -> Result<F::Output, Error> {
         let _running = self.grant.begin_work()?;
-        let body = Box::pin(body(self.grant.clone())).instrument(self.span.clone());
+        let body = Box::pin(body(self.grant.for_block())).instrument(self.span.clone());
         let result = self.grant.enclose(locks, body).await?;
         // A body that blocks its thread can finish after the deadline, before any task has noticed.
         self.grant.check_held()?;
-        match self.release().await {
-            Ok(_) => {}
-            Err(
-                error @ Error::Lost(
-                    LossReason::Removed | LossReason::Revoked | LossReason::Enclosing,
-                ),
-            ) => return Err(error),
-            Err(error) => {
-                let name = &self.grant.names()[0];
-                tracing::debug!(%name, "the hold was released with its session: {error}");
+        if let Err(error) = self.release().await {
+            use LossReason::{Enclosing, Removed, Revoked};
+            if matches!(error.loss(), Some(Removed | Revoked | Enclosing)) {
+                return Err(error);
             }
+            tracing::debug!("the hold was released with its session: {error}");
         }
         Ok(result)
     }
 
     /// Releases the hold, and waits until its keys are gone or the session is lost or suspended.
-    pub(crate) async fn release(&self) -> Result<i64, Error> {
-        let nested = self.grant.enclosing().check();
-        let released = self.send(Command::Release).await;
-        // A leader's callback may keep its `Arc` beyond the term.
-        self.in_use.lock().take();
-        let revision = released?;
+    /// Returns 0 if work delays the release.
+    pub(crate) async fn release(mut self) -> Result<i64, Error> {
+        let is_orphaned = self.grant.enclosing().is_lost();
+        self.grant.usage = None;
+        let delayed = async {
+            sleep(BRIEF_WAIT).await;
+            self.users.hold.is_closed()
+        };
+        let revision = tokio::select! {
+            biased;
+            released = self.send(Command::Release) => released?,
+            false = delayed => 0,
+        };
         match self.grant.ended().now() {
             Some(reason @ (LossReason::MaxHold | LossReason::Suspended)) => {
-                Err(Error::Lost(reason))
+                Err(self.grant.error(reason))
             }
-            _ => nested.map(|()| revision),
+            _ if is_orphaned => Err(self.grant.error(LossReason::Enclosing)),
+            _ => Ok(revision),
         }
     }
 
-    /// Resolves when the hold's task or its session has ended.
-    pub(crate) async fn ended(&self) {
+    /// Ends the hold, which is released once this and all other users are dropped.
+    pub(crate) async fn end(&self) {
+        self.command(Command::Release(oneshot::channel().0));
+        self.grant.ended().await;
+    }
+
+    /// Ends the hold with the transactions of a [`Handover`]. Returns `None` if they had no effect.
+    /// `is_shared` tells whether other work shares this guard.
+    pub(crate) async fn hand_over(
+        &self,
+        txns: Vec<Txn>,
+        is_shared: impl Fn() -> bool + Send + Sync + 'static,
+    ) -> Result<Option<i64>, Error> {
+        let session = self.grant.session();
+        let enclosing = Enclosing::current().fences(session.id())?;
+        // A run has its own use of the hold.
+        let own = 1 + usize::from(self.owner.is_none() && enclosing.contains(self.grant.fence()));
+        let (users, clones) = (
+            self.users.hold.clone(),
+            self.grant.usage.as_ref().map(Arc::downgrade),
+        );
+        let is_alone = Arc::new(move || {
+            let is_cloned = clones.as_ref().is_some_and(|it| it.strong_count() > 1);
+            !is_cloned && !is_shared() && users.receiver_count() <= own
+        });
+        let delayed = async {
+            sleep(session.shared().leader_stop_timeout).await;
+            is_alone()
+        };
+        let is_alone = is_alone.clone();
+        let is_alone = Box::new(move || is_alone());
+        let command = |reply| {
+            Command::HandOver(Box::new(Handover {
+                txns,
+                is_alone,
+                reply,
+            }))
+        };
         tokio::select! {
             biased;
-            () = self.commands.closed() => {}
-            _ = self.grant.session().shared().lost() => {}
+            result = self.send(command) => result,
+            false = delayed => Err(Error::InUse { name: public_name(self.grant.names()).to_owned() }),
         }
     }
 
-    /// Ends the hold with a transaction. Returns `None`, and keeps holding, if the transaction's conditions fail.
-    pub(crate) async fn end_by(&self, txn: Txn) -> Result<Option<i64>, Error> {
-        self.send(|reply| Command::EndBy(txn, reply)).await
+    /// A command that the task no longer serves is dropped, together with its reply channel.
+    fn command(&self, command: Command) {
+        if let Some(commands) = self.commands.upgrade() {
+            let _ = commands.send(command);
+        }
+    }
+
+    fn end_error(&self) -> Error {
+        let reason = self.grant.ended().now();
+        self.grant.error(reason.unwrap_or(LossReason::Closed))
     }
 
     async fn send<T>(
@@ -169,24 +262,22 @@ impl Hold {
         command: impl FnOnce(oneshot::Sender<Result<T, Error>>) -> Command,
     ) -> Result<T, Error> {
         let (reply, response) = oneshot::channel();
-        let reason = || Error::Lost(self.grant.ended().now().unwrap_or(LossReason::Closed));
-        if self.commands.send(command(reply)).is_err() {
-            return Err(reason());
-        }
-        tokio::select! {
+        self.command(command(reply));
+        let result = tokio::select! {
             biased;
-            result = response => result.unwrap_or_else(|_| Err(reason())),
-            reason = self.grant.session().lost() => Err(Error::Lost(reason)),
-        }
+            result = response => result.unwrap_or_else(|_| Err(self.end_error())),
+            reason = self.grant.session().lost() => Err(Error::lost(reason)),
+        };
+        result.map_err(|error| error.naming(public_name(self.grant.names())))
     }
 
     /// Releases the first key and returns the hold of the remaining keys.
-    pub(crate) async fn release_first(self) -> Result<Self, Error> {
-        let reason = || self.grant.ended().now().unwrap_or(LossReason::Closed);
+    pub(crate) async fn release_first(mut self) -> Result<Self, Error> {
+        self.grant.usage = None;
         tokio::select! {
             biased;
-            LossReason::Suspended = self.grant.period().lost() => Err(Error::Lost(LossReason::Suspended)),
-            hold = self.regrant(Command::ReleaseFirst) => hold?.ok_or_else(|| Error::Lost(reason())),
+            reason @ LossReason::Suspended = self.grant.period().lost() => Err(self.grant.error(reason)),
+            hold = self.regrant(Command::ReleaseFirst) => hold?.ok_or_else(|| self.end_error()),
         }
     }
 
@@ -205,31 +296,31 @@ impl Hold {
             tokio::select! {
                 biased;
                 Ok(Some(hold)) = self.regrant(Command::Resume) => Ok(hold),
-                reason = self.grant.lost_for_good() => Err(Error::Lost(reason)),
+                reason = self.grant.lost_for_good() => Err(Error::lost(reason)),
             }
         };
         let shared = self.grant.session().shared();
-        let hold = Box::pin(shared.acquire(true, resumed)).await?;
-        self.in_use.lock().take();
-        Ok(hold)
+        let hold = Box::pin(shared.acquire(true, resumed)).await;
+        hold.map_err(|error| error.naming(public_name(self.grant.names())))
     }
 
     /// Ends the current grant and its spawned tasks, but keeps the keys. Returns the new owner.
     pub(crate) async fn regranted(&self) -> Result<Self, Error> {
-        let ended = || Error::Lost(self.grant.ended().now().unwrap_or(LossReason::Closed));
-        let hold = self.regrant(Command::Regrant).await?.ok_or_else(ended)?;
-        self.in_use.lock().take();
-        Ok(hold)
+        self.regrant(Command::Regrant)
+            .await?
+            .ok_or_else(|| self.end_error())
     }
 
     /// Sends a command that ends in a new grant. Returns `None` if the task does not reply.
     async fn regrant(&self, command: fn(Reply) -> Command) -> Result<Option<Self>, Error> {
         let (reply, response) = oneshot::channel();
-        let _ = self.commands.send(command(reply));
-        let granted = response.await.unwrap_or(Ok(None))?;
-        let (session, commands) = (self.grant.session(), self.commands.clone());
+        self.command(command(reply));
+        let granted = response.await.unwrap_or(Ok(None));
+        let granted = granted.map_err(|error| error.naming(public_name(self.grant.names())))?;
+        let session = self.grant.session();
         let (names, enclosing) = (self.grant.names().to_vec(), self.grant.enclosing().clone());
-        let interest = self.interest.clone();
-        Ok(granted.map(|it| Self::new(session, names, enclosing, it, commands, interest)))
+        let (interest, granted) = (self.interest.clone(), granted.zip(self.owner.clone()));
+        Ok(granted
+            .map(|(it, commands)| Self::new(session, names, enclosing, it, commands, interest)))
     }
 }

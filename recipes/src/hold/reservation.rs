@@ -54,7 +54,11 @@ impl Reservation {
             };
         }
         let can_be_refused = !waits || deadline.is_some();
-        shared.releases.finished(names, can_be_refused).await;
+        shared
+            .context
+            .releases
+            .finished(names, can_be_refused)
+            .await;
         for name in names.iter().map(Name::as_str) {
             if let Some(first) = mode.sole_position(name, lease) {
                 let number = shared.key_numbers.take(lock::writers(name.as_bytes()));

@@ -14,6 +14,7 @@ pub(super) struct Tenure {
     pub(super) period: Arc<Period>,
     lost: watch::Sender<Option<LossReason>>,
     stop: watch::Sender<Option<LossReason>>,
+    pub(super) users: watch::Sender<()>,
 }
 
 impl Tenure {
@@ -22,6 +23,7 @@ impl Tenure {
             period,
             lost: watch::Sender::new(None),
             stop: watch::Sender::new(None),
+            users: watch::Sender::default(),
         }
     }
 
@@ -44,8 +46,8 @@ impl Tenure {
         is_recorded
     }
 
-    /// Tells a leader to stop, although it still leads.
-    pub(super) fn step_down(&self) {
+    /// Tells the holder of a shutdown, although it still holds.
+    pub(super) fn ask_to_stop(&self) {
         fire(&self.stop, LossReason::Closed);
     }
 }
@@ -67,7 +69,7 @@ pub(super) async fn confirm(shared: &Shared, exists: Txn) -> Result<Arc<Period>,
     loop {
         let period = shared.live().await?;
         if !shared.retry_txn("confirm hold", &exists).await?.succeeded {
-            return Err(Error::Lost(LossReason::Removed));
+            return Err(Error::lost(LossReason::Removed));
         }
         if period.loss().is_none() {
             return Ok(period);

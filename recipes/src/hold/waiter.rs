@@ -143,7 +143,7 @@ impl Waiter {
                 biased;
                 reason = &mut lost => {
                     self.has_unknown_create = true;
-                    return Err(Error::Lost(reason).into());
+                    return Err(Error::lost(reason).into());
                 }
                 result = self.shared.client.txn(txn) => result,
             };
@@ -206,7 +206,7 @@ impl Waiter {
                     Outcome::NotDone => {
                         if error.refusal().is_some_and(|it| it.is_lease_not_found()) {
                             self.shared.check_now();
-                            return Err(Error::Lost(LossReason::Revoked).into());
+                            return Err(Error::lost(LossReason::Revoked).into());
                         }
                         if *entry != Entry::Wait || !is_transient(&error) {
                             return Err(Error::from(error).into());
@@ -220,6 +220,11 @@ impl Waiter {
             }
             backoff.pause().await;
         }
+    }
+
+    /// Records that [`enter`](Self::enter) was dropped, so that its create may still arrive.
+    pub(super) fn abandon_create(&mut self) {
+        self.has_unknown_create = true;
     }
 
     fn enter_txn(&self, value: &Bytes, conditions: Vec<Compare>, marker: i64) -> Txn {
@@ -555,7 +560,7 @@ impl Waiter {
     /// Returns why a holder's key is gone. The holder must stop now, so the exact reason is worth only a short wait.
     async fn removal_reason(&self) -> LossReason {
         match tokio::time::timeout(LOSS_REASON_TIMEOUT, self.removal_error()).await {
-            Ok(Error::Lost(reason)) => reason,
+            Ok(Error::Lost { reason, .. }) => reason,
             _ => {
                 self.shared.check_now();
                 LossReason::Removed
@@ -567,10 +572,10 @@ impl Waiter {
     async fn removal_error(&self) -> Error {
         let renewal = || self.shared.client.renew(self.shared.id.lease());
         match self.shared.retry("check lease", renewal).await {
-            Ok(Some(_)) => Error::Lost(LossReason::Removed),
+            Ok(Some(_)) => Error::lost(LossReason::Removed),
             Ok(None) => {
                 self.shared.check_now();
-                Error::Lost(LossReason::Revoked)
+                Error::lost(LossReason::Revoked)
             }
             Err(error) => error,
         }
@@ -599,7 +604,7 @@ impl Waiter {
         };
         match response.succeeded || reads(response).all(is_kept) {
             true => Ok(()),
-            false => Err(Error::Lost(LossReason::Removed)),
+            false => Err(Error::lost(LossReason::Removed)),
         }
     }
 
@@ -611,7 +616,7 @@ impl Waiter {
         self.own.clear();
         let removal = self.remove(token).await?;
         match removal.was_gone {
-            true => Err(Error::Lost(self.removal_reason().await)),
+            true => Err(Error::lost(self.removal_reason().await)),
             false => Ok(removal.revision),
         }
     }
@@ -636,11 +641,6 @@ impl Waiter {
             );
         }
         result
-    }
-
-    /// Makes one attempt to delete the keys after the session has ended. If it fails, they expire with the lease.
-    pub(super) async fn try_remove(&mut self, token: Token) {
-        let _ = self.shared.client.txn(self.remove_txn(token)).await;
     }
 
     async fn remove(&mut self, token: Token) -> Result<Removal, Error> {
@@ -729,7 +729,12 @@ impl Waiter {
 }
 
 fn too_many(semaphore::Request { wanted, limit }: semaphore::Request) -> Error {
-    Error::TooManyPermits { wanted, limit }
+    let name = String::new();
+    Error::TooManyPermits {
+        name,
+        wanted,
+        limit,
+    }
 }
 
 /// Whether one transaction created all these keys.

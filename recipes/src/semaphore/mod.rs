@@ -17,8 +17,7 @@ use crate::labels::Labels;
 use crate::name::check_segment;
 use crate::resource::{Recipe, Resource, client_for};
 use crate::response::{reads, revision};
-use crate::session::Binding;
-use crate::{Acquire, Error, Grant, Name, Session, SessionId, SessionManager, Token};
+use crate::{Acquire, Baton, Error, Grant, Name, SessionId, Token};
 
 /// Initial and maximum backoff window after another holder has claimed its slots first.
 const SLOTS_BACKOFF_MS: (u64, u64) = (16, 4096);
@@ -29,40 +28,24 @@ const SLOTS_BACKOFF_MS: (u64, u64) = (16, 4096);
 /// ones, and two large requests cannot deadlock.
 #[derive(Clone, Debug)]
 pub struct Semaphore {
-    binding: Binding,
+    baton: Baton,
     name: String,
     directory: Name,
     limit: u32,
 }
 
-impl SessionManager {
+impl Baton {
     /// Returns the semaphore with this name. The first request sets `limit` as the number of permits, unless the semaphore
     /// already has a limit. See [`set_limit`](Semaphore::set_limit).
     ///
     /// # Errors
     /// [`Error::Invalid`] if the name is empty or contains a `/`, or the limit is 0.
     pub fn semaphore(&self, name: impl Into<String>, limit: u32) -> Result<Semaphore, Error> {
-        Binding::from(self).semaphore(name, limit)
-    }
-}
-
-impl Session {
-    /// Like [`SessionManager::semaphore`], but the result ends with this session.
-    ///
-    /// # Errors
-    /// As [`SessionManager::semaphore`].
-    pub fn semaphore(&self, name: impl Into<String>, limit: u32) -> Result<Semaphore, Error> {
-        Binding::from(self).semaphore(name, limit)
-    }
-}
-
-impl Binding {
-    fn semaphore(self, name: impl Into<String>, limit: u32) -> Result<Semaphore, Error> {
         let name = name.into();
         check_segment("semaphore name", &name)?;
         check_limit(limit)?;
         Ok(Semaphore {
-            binding: self,
+            baton: self.clone(),
             directory: Name::from(keys::semaphore(&name)),
             name,
             limit,
@@ -81,7 +64,7 @@ fn check_limit(limit: u32) -> Result<(), Error> {
 impl Semaphore {
     fn client(&self) -> baton_client::Client {
         client_for(
-            self.binding.client(),
+            self.baton.client(),
             Resource::new(Recipe::Semaphore, &self.name),
         )
     }
@@ -109,7 +92,7 @@ impl Semaphore {
             wanted: permits,
             limit: self.limit,
         });
-        Acquire::new(self.binding.clone(), &self.directory, kind)
+        Acquire::new(self.baton.clone(), &self.directory, kind)
     }
 
     /// Acquires a permit if one is free and there is no waiter.
@@ -344,7 +327,8 @@ impl Permit {
     /// Releases the permits and returns a revision at which the key was gone. Retries until the outcome is known or the session
     /// ends.
     ///
-    /// Dropping the future doesn't stop this.
+    /// A live clone of the grant [delays the release](Grant#work-delays-the-release). The call then
+    /// returns 0 after at most 1 s. Dropping the future doesn't stop the release.
     ///
     /// # Errors
     /// [`Error::Lost`] if the hold had already ended, or if the session is lost or suspended

@@ -1,13 +1,15 @@
 //! The keep-alive task of a session: renews the lease, tracks the deadline, and revokes the lease at the end.
 
+use std::future::pending;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use baton_client::{BootInstant, Client, Renewal};
 use futures_util::StreamExt;
+use futures_util::future::select;
 use futures_util::stream::FuturesUnordered;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use super::id::SessionId;
@@ -18,41 +20,29 @@ use crate::retry::{BACKOFF_MAX, Backoff, is_transient};
 use crate::telemetry::count_transition;
 use crate::timer::Alarm;
 
-pub(super) enum Command {
-    Close(oneshot::Sender<Result<(), Error>>),
-    Detach,
-}
-
-/// How the application has ended a session.
-enum End {
-    /// It was closed, and its running work has ended.
-    Closed,
-    /// It was closed, but work is still running at the close timeout.
-    TimedOut,
-    Detached,
-    /// Its last handle was dropped.
-    Dropped,
-}
-
-/// Waits until the application ends the session, and collects the callers of `close` in `waiting`.
-async fn requested_end(
-    shared: &Shared,
-    commands: &mut mpsc::UnboundedReceiver<Command>,
-    waiting: &mut Vec<oneshot::Sender<Result<(), Error>>>,
-) -> End {
-    let mut drained = pin!(shared.shutdown.drained());
-    loop {
-        tokio::select! {
-            biased;
-            is_drained = &mut drained => return if is_drained { End::Closed } else { End::TimedOut },
-            command = commands.recv() => match command {
-                Some(Command::Close(reply)) => waiting.push(reply),
-                Some(Command::Detach) => return End::Detached,
-                // `close` may have consumed the last handle.
-                None if shared.shutdown.is_closing() => return End::Closed,
-                None => return End::Dropped,
-            },
+/// Waits until the application has detached the session, or no longer uses it.
+async fn requested_end(shared: &Shared, dropped: oneshot::Receiver<()>) -> LossReason {
+    let Shared {
+        shutdown, context, ..
+    } = shared;
+    let drained = async {
+        if !shutdown
+            .drained(context.close_timeout(), &context.workers)
+            .await
+        {
+            shared.signal_loss(LossReason::Closed, true);
+            shutdown.time_out(shared.id);
+            shutdown.idle().await;
         }
+    };
+    let closed = async {
+        select(pin!(drained), dropped).await;
+        shared.cleaned_up().await;
+    };
+    tokio::select! {
+        biased;
+        _ = shared.abandoned() => LossReason::Detached,
+        () = closed => LossReason::Closed,
     }
 }
 
@@ -76,57 +66,40 @@ pub(super) struct Keeper {
 }
 
 impl Drop for Keeper {
-    /// If the runtime shuts down, the lease is no longer renewed.
+    /// Also ends the session after a panic, because the lease is no longer renewed.
     fn drop(&mut self) {
         self.shared.lose(LossReason::Closed);
+        self.shared.shutdown.finish(Ok(()));
     }
 }
 
 impl Keeper {
-    pub(super) async fn run(mut self, mut commands: mpsc::UnboundedReceiver<Command>) {
+    pub(super) async fn run(mut self, dropped: oneshot::Receiver<()>) {
         count_transition("connected");
-        let mut waiting = Vec::new();
-        let reason = self.renew_until_over(&mut commands, &mut waiting).await;
-        // It may have been detached a moment before.
-        let result = match self.shared.lose(reason) {
-            LossReason::Closed if self.shared.shutdown.has_timed_out() => {
-                self.shared.shutdown.holds_ended().await;
-                Ok(())
-            }
-            LossReason::Closed => self.revoke().await,
-            // The lease may still exist, and a new Raft leader extends it. Revoking it spares the
-            // waiters its expiry, but must not overtake work that is still stopping. Work that
-            // only has a handle of the session gets the margin.
-            LossReason::DeadlinePassed => {
-                let stopped = async {
-                    sleep(self.until.plus(self.shared.margin).remaining()).await;
-                    self.shared.shutdown.idle().await;
-                };
-                let end = tokio::select! {
-                    biased;
-                    end = requested_end(&self.shared, &mut commands, &mut waiting) => end,
-                    () = stopped => End::Dropped,
-                };
-                match end {
-                    End::Closed | End::Dropped => self.revoke().await,
-                    End::TimedOut | End::Detached => Ok(()),
-                }
-            }
-            _ => Ok(()),
+        let shared = self.shared.clone();
+        let mut end = pin!(requested_end(&shared, dropped));
+        let mut reason = tokio::select! {
+            biased;
+            reason = &mut end => reason,
+            reason = self.renew_until_lost() => reason,
         };
-        commands.close();
-        while let Some(command) = commands.recv().await {
-            if let Command::Close(reply) = command {
-                waiting.push(reply);
-            }
+        shared.lose(reason);
+        // The lease may still exist, and a new Raft leader extends it. Revoking it spares the
+        // waiters its expiry, but must not overtake work that is still stopping. Work that has only
+        // a view of the session gets the margin.
+        if reason == LossReason::DeadlinePassed {
+            let stopped = async {
+                sleep(self.until.plus(shared.margin).remaining()).await;
+                shared.shutdown.idle().await;
+            };
+            reason = tokio::select! {
+                biased;
+                reason = end => reason,
+                () = stopped => LossReason::Closed,
+            };
         }
-        for reply in waiting {
-            let _ = reply.send(result.clone());
-        }
-        // Until this task ends, the session's holds keep releasing, and later requests wait for
-        // them.
-        if matches!(&result, Err(Error::Client(error)) if is_transient(error)) {
-            revoke_after_outage(self.shared.client.clone(), self.shared.id.0).await;
+        if reason == LossReason::Closed && shared.lost().now() != Some(LossReason::Detached) {
+            self.revoke().await;
         }
     }
 
@@ -177,11 +150,7 @@ impl Keeper {
         });
     }
 
-    async fn renew_until_over(
-        &mut self,
-        commands: &mut mpsc::UnboundedReceiver<Command>,
-        waiting: &mut Vec<oneshot::Sender<Result<(), Error>>>,
-    ) -> LossReason {
+    async fn renew_until_lost(&mut self) -> LossReason {
         let shared = self.shared.clone();
         let mut overdue = shared.overdue.subscribe();
         let mut doubted = shared.doubted.subscribe();
@@ -190,7 +159,6 @@ impl Keeper {
         // Renewals run concurrently, so that a stuck one does not block the next.
         let mut renewals = FuturesUnordered::new();
         let mut next = self.sent.plus(self.interval());
-        let mut end = pin!(requested_end(&shared, commands, waiting));
         let mut is_suspended = false;
         loop {
             let is_paused = *overdue.borrow_and_update() > 0;
@@ -211,15 +179,6 @@ impl Keeper {
             let wake = if is_paused { limit } else { next.min(limit) };
             tokio::select! {
                 biased;
-                end = &mut end => {
-                    match end {
-                        End::Closed => shared.cleaned_up().await,
-                        End::TimedOut => shared.shutdown.abandon(shared.id),
-                        End::Detached => return LossReason::Detached,
-                        End::Dropped => {}
-                    }
-                    return LossReason::Closed;
-                }
                 Some(result) = renewals.next() => match result {
                     Ok(Ok(renewal)) if is_suspended && !limit.remaining().is_zero() => {
                         if deadline(renewal, shared.margin).remaining().is_zero() {
@@ -283,18 +242,45 @@ impl Keeper {
         self.until.plus(self.shared.margin).plus(self.ttl)
     }
 
-    async fn revoke(&self) -> Result<(), Error> {
-        let shared = &self.shared;
-        // `close` reports an outage, whereas `shutdown` lets the process exit.
-        let give_up = async {
-            shared.shutdown.closing_with(true).await;
+    /// Revokes the lease. Until this task ends, the session's holds keep releasing.
+    async fn revoke(&self) {
+        let Shared {
+            client,
+            id,
+            shutdown,
+            context,
+            ..
+        } = &*self.shared;
+        let revoked = async {
+            let mut backoff = Backoff::new();
+            loop {
+                match client.revoke(id.0).await {
+                    Err(error) if is_transient(&error) => backoff.pause().await,
+                    Err(error) if !error.refusal().is_some_and(|it| it.is_lease_not_found()) => {
+                        tracing::warn!(session = %id, "cannot revoke the lease: {error}");
+                        return Err(Error::from(error));
+                    }
+                    _ => return Ok(()),
+                }
+            }
+        };
+        let release_caller = async {
+            shutdown.closing().await;
             sleep(SHUTDOWN_REVOKE_TIMEOUT).await;
-            tracing::warn!(session = %shared.id, "cannot revoke the lease: leaving it to expire");
+            tracing::warn!(session = %id, "cannot revoke the lease: leaving it to expire");
+            shutdown.finish(Ok(()));
+            pending().await
+        };
+        // The next Raft leader extends the lease, so the attempts last as long as the handle.
+        let give_up = async {
+            context.thread.handles.closed().await;
+            sleep(self.expired_at().remaining().max(SHUTDOWN_REVOKE_TIMEOUT)).await;
         };
         tokio::select! {
             biased;
-            revoked = revoke_by(&shared.client, shared.id.0, self.expired_at()) => Ok(revoked?),
-            () = give_up => Ok(()),
+            result = revoked => shutdown.finish(result),
+            () = release_caller => {}
+            () = give_up => {}
         }
     }
 }

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 
 use super::id::SessionId;
 use super::state::{LossReason, Lost};
+use crate::hold::Usage;
 use crate::{Error, Fence, Name};
 
 tokio::task_local! {
@@ -28,6 +29,10 @@ pub(crate) trait Holder: Send + Sync {
     fn lost(&self) -> Lost;
     /// Returns how long it is certain to last.
     fn remaining(&self) -> Duration;
+    /// Returns a value that delays its release.
+    fn usage(&self) -> Option<Usage> {
+        None
+    }
 }
 
 /// A chain of enclosing work, innermost first.
@@ -43,7 +48,7 @@ impl fmt::Debug for Enclosing {
 struct Scope {
     outer: Enclosing,
     session: SessionId,
-    /// The exclusive locks of an [`Acquire::run`](crate::Acquire::run).
+    /// The exclusive locks of an [`Acquire::with`](crate::Acquire::with).
     locks: Vec<Name>,
     state: Mutex<State>,
 }
@@ -127,6 +132,10 @@ impl Enclosing {
         std::iter::successors(self.0.as_deref(), |scope| scope.outer.0.as_deref())
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_none()
+    }
+
     /// Whether any of the work belongs to `session`.
     pub(crate) fn includes(&self, session: SessionId) -> bool {
         self.scopes().any(|scope| scope.session == session)
@@ -141,9 +150,18 @@ impl Enclosing {
     /// [`Error::Lost`] if an enclosing hold is lost.
     pub(crate) fn check(&self) -> Result<(), Error> {
         match self.is_lost() {
-            true => Err(Error::Lost(LossReason::Enclosing)),
+            true => Err(Error::lost(LossReason::Enclosing)),
             false => Ok(()),
         }
+    }
+
+    /// Returns values that delay the release of the enclosing holds.
+    pub(crate) fn usages(&self) -> Vec<Usage> {
+        let usage = |scope: &Scope| match scope.state() {
+            State::Held(holder) => holder.usage(),
+            State::Ended | State::Lost => None,
+        };
+        self.scopes().filter_map(usage).collect()
     }
 
     /// Returns how long all enclosing holds are certain to last.
@@ -178,7 +196,7 @@ impl Enclosing {
                     fences.extend_from_slice(holder.fences())
                 }
                 State::Held(_) | State::Ended => {}
-                State::Lost => return Err(Error::Lost(LossReason::Enclosing)),
+                State::Lost => return Err(Error::lost(LossReason::Enclosing)),
             }
         }
         Ok(fences)

@@ -18,7 +18,7 @@ fn is_running(task: &Task) -> bool {
     task.has_changed().is_ok()
 }
 
-/// The pending releases by name. The sessions of one builder share them.
+/// The pending releases by name. The sessions of one handle share them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Releases(Arc<Mutex<BTreeMap<Name, Vec<Task>>>>);
 

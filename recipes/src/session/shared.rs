@@ -12,12 +12,11 @@ use baton_recipes_core::wait_queue::keys;
 use parking_lot::Mutex as Lock;
 use tokio::sync::{Semaphore, watch};
 
-use super::call_order::CallOrder;
+use super::baton::Context;
 use super::id::SessionId;
 use super::key_numbers::KeyNumbers;
 use super::nesting::Enclosing;
 use super::period::Period;
-use super::releases::Releases;
 use super::shared_reads::SharedReads;
 use super::shutdown::{CLEANUP_TIMEOUT, Shutdown};
 use super::state::{LossReason, Lost, SessionState, label_of};
@@ -49,7 +48,7 @@ pub(crate) struct Shared {
     /// Fires when the session ends, but not when it is suspended.
     pub(super) lost: watch::Sender<Option<LossReason>>,
     /// Fires when the keys need no more cleanup, which is later than `lost` after a passed
-    /// deadline.
+    /// deadline or close timeout.
     pub(super) abandoned: watch::Sender<Option<LossReason>>,
     /// Notified whenever a request has been [settled](Self::until_settled).
     pub(crate) settled: watch::Sender<()>,
@@ -64,10 +63,8 @@ pub(crate) struct Shared {
     pub(super) marker: AtomicI64,
     /// Serializes writes of the session's key, which would otherwise invalidate each other's conditions.
     pub(super) marker_lock: tokio::sync::Mutex<()>,
-    /// The session's runtime. A guard may be dropped on a thread that has none.
-    pub(super) runtime: tokio::runtime::Handle,
+    pub(crate) context: Arc<Context>,
     pub(crate) key_numbers: KeyNumbers,
-    pub(crate) releases: Releases,
     pub(crate) withdrawals: Semaphore,
     /// The oldest key of each wait queue.
     pub(crate) first_keys: SharedReads<Option<KeyValue>>,
@@ -75,8 +72,6 @@ pub(crate) struct Shared {
     pub(crate) cycles: SharedReads<Result<Vec<Wait>, baton_client::Error>>,
     /// An in-process mutex for each key that a session has only once, and for joining each queue.
     pub(super) turns: Lock<BTreeMap<Name, Weak<Semaphore>>>,
-    /// Orders the pushes that share a group or a deduplication key.
-    pub(crate) push_order: CallOrder<crate::queue::BatchedPush>,
     pub(crate) shutdown: Shutdown,
 }
 
@@ -101,7 +96,7 @@ impl Shared {
             }
             tokio::select! {
                 biased;
-                reason = self.lost() => return Err(Error::Lost(reason)),
+                reason = self.lost() => return Err(Error::lost(reason)),
                 _ = periods.changed() => {}
                 _ = state.changed() => {}
             }
@@ -118,17 +113,22 @@ impl Shared {
         Lost::new(self.abandoned.subscribe())
     }
 
+    /// Whether `enclosing` is work that a shutdown of this session waits for.
+    pub(crate) fn runs(&self, enclosing: &Enclosing) -> bool {
+        enclosing.includes(self.id) || self.context.has_worker_in(enclosing)
+    }
+
     /// Resolves when a wait for a hold or a job must fail: an enclosing hold is lost, or the session is closing. Running work
     /// may still acquire during a shutdown, unless the wait `always_stops`, as that of a candidate or worker does.
     pub(crate) async fn interrupted(&self, enclosing: &Enclosing, always_stops: bool) -> Error {
-        let is_served = !always_stops && enclosing.includes(self.id);
+        let is_served = !always_stops && self.runs(enclosing);
         let reason = tokio::select! {
             biased;
             reason = enclosing.lost() => reason,
             () = self.shutdown.closing(), if !is_served => LossReason::Closed,
         };
         let loss = self.period().loss();
-        Error::Lost(
+        Error::lost(
             loss.filter(|it| *it != LossReason::Suspended)
                 .unwrap_or(reason),
         )
@@ -149,8 +149,8 @@ impl Shared {
         // The deadline of an enclosing hold can pass before its signal fires.
         enclosing.check()?;
         // A shutdown on another thread may have looked for guards just before this one existed.
-        if self.shutdown.is_closing() && !enclosing.includes(self.id) {
-            return Err(Error::Lost(LossReason::Closed));
+        if self.shutdown.is_closing() && !self.runs(&enclosing) {
+            return Err(Error::lost(LossReason::Closed));
         }
         Ok(acquired)
     }
@@ -182,8 +182,13 @@ impl Shared {
         count_transition("connected");
     }
 
-    /// Marks the session as lost. Returns the first reason that was recorded.
-    pub(super) fn lose(&self, reason: LossReason) -> LossReason {
+    /// Marks the session as lost. The first reason is final.
+    pub(super) fn lose(&self, reason: LossReason) {
+        self.signal_loss(reason, reason == LossReason::DeadlinePassed);
+    }
+
+    /// Fires the loss signals. If `keeps_lease`, each hold must still delete its own keys.
+    pub(super) fn signal_loss(&self, reason: LossReason, keeps_lease: bool) {
         let mut earlier = None;
         // The period's lock orders this with a suspension or a confirmation on another thread.
         self.period.send_if_modified(|period| {
@@ -192,7 +197,7 @@ impl Shared {
             // In this order, so that a woken task sees the state, and leaves detached keys alone.
             let (state, lost) = (&period.state, SessionState::Lost(first));
             state.send_if_modified(|state| std::mem::replace(state, lost) != lost);
-            if reason != LossReason::DeadlinePassed {
+            if !keeps_lease {
                 self.abandoned.send_replace(Some(first));
             }
             self.lost.send_replace(Some(first));
@@ -213,12 +218,11 @@ impl Shared {
             metrics::counter!("baton_recipes_sessions_ended_total", "reason" => label_of(reason))
                 .increment(1);
         }
-        earlier.unwrap_or(reason)
     }
 
-    /// Spawns cleanup work on the session's runtime, from any thread.
+    /// Spawns cleanup work on the handle's thread.
     pub(crate) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
-        self.runtime.spawn(work);
+        self.context.thread.runtime.spawn(work);
     }
 
     /// Registers background work that should finish before the session is closed.
@@ -245,7 +249,7 @@ impl Shared {
         let mut doubted = self.doubted.subscribe();
         tokio::select! {
             biased;
-            reason = self.lost() => return Err(Error::Lost(reason)),
+            reason = self.lost() => return Err(Error::lost(reason)),
             _ = doubted.wait_for(Option::is_none) => {}
         }
         self.live().await.map(drop)
@@ -337,7 +341,7 @@ impl Shared {
         loop {
             tokio::select! {
                 biased;
-                reason = &mut lost => return Err(Error::Lost(reason)),
+                reason = &mut lost => return Err(Error::lost(reason)),
                 result = request() => match result {
                     Ok(response) => return Ok(response),
                     Err(error) if !is_transient(&error) => return Err(error.into()),
@@ -346,7 +350,7 @@ impl Shared {
             }
             tokio::select! {
                 biased;
-                reason = &mut lost => return Err(Error::Lost(reason)),
+                reason = &mut lost => return Err(Error::lost(reason)),
                 () = backoff.pause() => {}
             }
         }
@@ -392,7 +396,7 @@ impl Shared {
                     }
                     Err(error) => {
                         if let Some(reason) = self.lost().now().filter(|_| !is_transient(&error)) {
-                            return Err(Error::Lost(reason));
+                            return Err(Error::lost(reason));
                         }
                         if error.refusal().is_some_and(Refusal::is_lease_not_found) {
                             self.check_now();
@@ -410,7 +414,7 @@ impl Shared {
         tokio::select! {
             biased;
             // Checked first: the keys of a detached session must not be deleted.
-            reason = &mut lost => Err(Error::Lost(reason)),
+            reason = &mut lost => Err(Error::lost(reason)),
             result = settled => result,
         }
     }

@@ -1,9 +1,6 @@
-//! Graceful shutdown: tracks the running work that [`Session::close`](crate::Session::close) waits for.
+//! Tracks the work that [`Baton::shutdown`](crate::Baton::shutdown) waits for.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::future::poll_fn;
-use std::pin::pin;
-use std::sync::OnceLock;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -15,40 +12,27 @@ use crate::{Error, LossReason, Name, Token};
 /// Maximum time for which the end of a session is delayed by its cleanups.
 pub(super) const CLEANUP_TIMEOUT: Duration = Duration::from_secs(2);
 
+#[derive(Default)]
 pub(crate) struct Shutdown {
-    timeout: Duration,
     /// Notifies only once the session is closing or lost.
     state: watch::Sender<State>,
-    /// The holds of the work that was still running at the timeout.
-    abandoned: OnceLock<Vec<Token>>,
-    /// Each hold's task has a receiver.
-    holds: watch::Sender<()>,
+    /// Whether the shutdown waits only for guards.
+    runs_ended: watch::Sender<bool>,
+    /// The result for the callers of `shutdown`.
+    outcome: watch::Sender<Option<Result<(), Error>>>,
 }
 
 #[derive(Default)]
 struct State {
     is_closing: bool,
     is_lost: bool,
-    /// Whether guards count as running work, as in [`Session::shutdown`](crate::Session::shutdown).
-    awaits_guards: bool,
     last_id: u64,
     running: BTreeMap<u64, Work>,
-    /// The IDs of the [cancellable](Running::cancellable) work that is between two polls.
-    parked: BTreeSet<u64>,
-}
-
-impl State {
-    fn awaited(&self) -> impl Iterator<Item = &Work> {
-        self.running
-            .values()
-            .filter(|it| self.awaits_guards || !it.is_guard)
-    }
 }
 
 /// A block, a leader callback, a shard handler, one task of a job worker, or the use of a guard.
 pub(crate) struct Work {
     pub(crate) name: Name,
-    /// The hold that must not be released under the work.
     pub(crate) token: Option<Token>,
     /// Lower bound for the close timeout.
     pub(crate) grace: Duration,
@@ -58,57 +42,22 @@ pub(crate) struct Work {
 /// Delays the shutdown for as long as it exists.
 pub(crate) struct Running(watch::Sender<State>, u64);
 
-impl Running {
-    /// Awaits work that checks its hold at the start of each poll. A shutdown may end that hold
-    /// between two polls, so a caller that has stopped polling does not delay the handover.
-    pub(crate) async fn cancellable<F: Future>(&self, work: F) -> F::Output {
-        let mut work = pin!(work);
-        poll_fn(|context| {
-            self.set_parked(false);
-            let poll = work.as_mut().poll(context);
-            self.set_parked(poll.is_pending());
-            poll
-        })
-        .await
-    }
-
-    fn set_parked(&self, is_parked: bool) {
-        self.0.send_if_modified(|state| {
-            match is_parked {
-                true => state.parked.insert(self.1),
-                false => state.parked.remove(&self.1),
-            };
-            false
-        });
-    }
-}
-
 impl Drop for Running {
     fn drop(&mut self) {
         self.0.send_if_modified(|state| {
             state.running.remove(&self.1);
-            state.parked.remove(&self.1);
             state.is_closing || state.is_lost
         });
     }
 }
 
 impl Shutdown {
-    pub(super) fn new(timeout: Duration) -> Self {
-        Self {
-            timeout,
-            state: watch::Sender::default(),
-            abandoned: OnceLock::new(),
-            holds: watch::Sender::new(()),
-        }
-    }
-
     /// Registers running work.
     ///
     /// # Errors
     /// [`Error::Lost`] if the session is closing, unless the work is nested in other work of the session.
     pub(crate) fn register(&self, work: Work, is_nested: bool) -> Result<Running, Error> {
-        let mut running = Err(Error::Lost(LossReason::Closed));
+        let mut running = Err(Error::lost(LossReason::Closed));
         self.state.send_if_modified(|state| {
             if is_nested || !state.is_closing {
                 state.last_id += 1;
@@ -134,33 +83,8 @@ impl Shutdown {
         .ok()
     }
 
-    /// Stops waiting for the guard and the parked work of a hold, unless other work is running
-    /// under the hold. Returns whether the hold may be released.
-    pub(crate) fn forget_guard(&self, token: Token) -> bool {
-        self.state.send_if_modified(|state| {
-            let is_own = |it: &Work| it.token == Some(token);
-            let mut own = state.running.iter().filter(|(_, it)| is_own(it));
-            let is_idle = own.all(|(id, it)| it.is_guard || state.parked.contains(id));
-            if is_idle {
-                state.running.retain(|_, it| !is_own(it));
-            }
-            is_idle
-        })
-    }
-
-    pub(super) fn begin(&self, awaits_guards: bool) {
-        self.state.send_modify(|state| {
-            state.is_closing = true;
-            state.awaits_guards |= awaits_guards;
-        });
-    }
-
-    /// Resolves when a shutdown has begun that does, or does not, wait for guards.
-    pub(crate) async fn closing_with(&self, awaits_guards: bool) {
-        let mut state = self.state.subscribe();
-        let _ = state
-            .wait_for(|it| it.is_closing && it.awaits_guards == awaits_guards)
-            .await;
+    pub(super) fn begin(&self) {
+        self.state.send_modify(|state| state.is_closing = true);
     }
 
     pub(crate) fn is_closing(&self) -> bool {
@@ -173,14 +97,28 @@ impl Shutdown {
         let _ = state.wait_for(|state| state.is_closing).await;
     }
 
-    /// Waits for the shutdown to begin, and then for the running work to end. Returns false at the timeout.
-    pub(super) async fn drained(&self) -> bool {
+    /// Resolves when the shutdown waits only for guards.
+    pub(crate) async fn runs_ended(&self) {
+        let _ = self.runs_ended.subscribe().wait_for(|it| *it).await;
+    }
+
+    /// Waits for the shutdown to begin, and then for the running work and the `workers` of the
+    /// handle to end. Returns false at the timeout.
+    pub(super) async fn drained(&self, limit: Duration, workers: &watch::Sender<()>) -> bool {
         self.closing().await;
         let mut state = self.state.subscribe();
         let grace = state.borrow().running.values().map(|it| it.grace).max();
-        let idle = state.wait_for(|state| state.awaited().next().is_none());
-        let limit = self.timeout.max(grace.unwrap_or_default());
-        timeout(limit, idle).await.is_ok()
+        let idle = async {
+            workers.closed().await;
+            let _ = state
+                .wait_for(|it| it.running.values().all(|it| it.is_guard))
+                .await;
+            self.runs_ended.send_replace(true);
+            let _ = state.wait_for(|it| it.running.is_empty()).await;
+        };
+        timeout(limit.max(grace.unwrap_or_default()), idle)
+            .await
+            .is_ok()
     }
 
     /// Waits until a lost session has no running work and no guard.
@@ -190,34 +128,28 @@ impl Shutdown {
         let _ = state.wait_for(|state| state.running.is_empty()).await;
     }
 
-    /// Gives up on the running work, whose holds then expire with the lease.
-    pub(super) fn abandon(&self, session: SessionId) {
-        let (names, tokens): (Vec<_>, Vec<_>) = {
-            let state = self.state.borrow();
-            let running = state.awaited();
-            running.map(|it| (it.name.to_string(), it.token)).unzip()
-        };
-        let _ = self.abandoned.set(tokens.into_iter().flatten().collect());
-        tracing::warn!(%session, "close timed out while work is running under {names:?}: leaving the lease to expire");
+    /// Lets the callers of `shutdown` return although work is running.
+    pub(super) fn time_out(&self, session: SessionId) {
+        let names = Vec::from_iter(
+            self.state
+                .borrow()
+                .running
+                .values()
+                .map(|it| it.name.to_string()),
+        );
+        tracing::warn!(%session, "shutdown timed out while {names:?} are in use: they stay held until their guards and grants are dropped, or the process ends");
+        self.finish(Ok(()));
     }
 
-    pub(super) fn has_timed_out(&self) -> bool {
-        self.abandoned.get().is_some()
+    /// Sets the result of the shutdown. The first one is final.
+    pub(super) fn finish(&self, result: Result<(), Error>) {
+        self.outcome
+            .send_modify(|outcome| _ = outcome.get_or_insert(result));
     }
 
-    /// Whether a hold's task must delete its keys itself, because the lease will not be revoked.
-    pub(crate) fn must_release(&self, token: Token) -> bool {
-        let abandoned = self.abandoned.get();
-        abandoned.is_some_and(|tokens| !tokens.contains(&token))
-    }
-
-    /// Registers a hold's task until the receiver is dropped.
-    pub(crate) fn hold_task(&self) -> watch::Receiver<()> {
-        self.holds.subscribe()
-    }
-
-    /// Waits briefly for the tasks of all holds to end.
-    pub(super) async fn holds_ended(&self) {
-        let _ = timeout(CLEANUP_TIMEOUT, self.holds.closed()).await;
+    pub(super) async fn outcome(&self) -> Result<(), Error> {
+        let mut outcome = self.outcome.subscribe();
+        let outcome = outcome.wait_for(Option::is_some).await;
+        outcome.ok().and_then(|it| it.clone()).unwrap_or(Ok(()))
     }
 }

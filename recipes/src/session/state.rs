@@ -54,7 +54,7 @@ pub enum LossReason {
     /// The [maximum hold time](crate::Acquire::max_hold) passed. The session is still alive.
     #[error("the maximum hold time was exceeded")]
     MaxHold,
-    /// The deadline passed in a session with a [grace period](crate::SessionBuilder::grace). Stop
+    /// The deadline passed in a session with a [grace period](crate::BatonBuilder::grace). Stop
     /// as after any loss. A guard may then be [resumed](crate::MutexGuard::resume).
     #[error("the session was suspended: its deadline passed without a successful lease renewal")]
     Suspended,
@@ -69,6 +69,7 @@ impl LossReason {
 
 /// The state of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum SessionState {
     /// Renewals are succeeding.
     Safe {
@@ -94,8 +95,6 @@ pub(crate) trait Expiry: Send + Sync {
 }
 
 /// A future that resolves with the reason when a session or a hold has ended. It can be cloned, and dropping it has no effect.
-///
-/// It has its own timer, so it resolves at the deadline even if the session's runtime is blocked.
 pub struct Lost {
     state: watch::Receiver<Option<LossReason>>,
     expiry: Option<Arc<dyn Expiry>>,
@@ -163,7 +162,7 @@ impl Future for Lost {
             Box::pin(async move {
                 tokio::select! {
                     biased;
-                    // A dropped sender means that the runtime is shutting down.
+                    // A sender is dropped without a reason only if its task has panicked.
                     ended = state.wait_for(Option::is_some) => {
                         ended.ok().and_then(|it| *it).unwrap_or(LossReason::Closed)
                     }
