@@ -101,7 +101,7 @@ impl RunOnce {
             let turn = self.acquire().until(deadline).await?;
             self.run_locked(turn, deadline, work).await
         };
-        run.await.map_err(|error| self.named(error))
+        run.await.map_err(|error| error.naming(&self.name))
     }
 
     /// Like [`run`](Self::run), but returns `None` instead of waiting if another caller is running the task.
@@ -122,17 +122,7 @@ impl RunOnce {
             };
             self.run_locked(hold.into(), None, work).await.map(Some)
         };
-        run.await.map_err(|error| self.named(error))
-    }
-
-    /// Names the task in an error, in place of its internal lock.
-    fn named(&self, mut error: Error) -> Error {
-        if let Error::Lost { name, .. } | Error::TimedOut { name } = &mut error
-            && name == self.lock().as_str()
-        {
-            name.clear();
-        }
-        error.naming(&self.name)
+        run.await.map_err(|error| error.naming(&self.name))
     }
 
     fn lock(&self) -> Name {
@@ -160,7 +150,7 @@ impl RunOnce {
             return Ok(result);
         }
         let result = turn
-            .enclose(Vec::new(), work(turn.grant().clone()))
+            .enclose(Vec::new(), work(turn.grant().for_block()))
             .await?
             .map_err(Error::of_application)?;
         let result = Bytes::copy_from_slice(result.as_ref());

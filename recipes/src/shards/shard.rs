@@ -9,7 +9,7 @@ use baton_recipes_core::shards::Keys;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::hold::{Limit, Signals};
+use crate::hold::{Limit, Signals, Usage};
 use crate::session::{Enclosing, Expiry, Holder};
 use crate::{Error, Fence, Grant, LossReason, Lost, Name, Session, SessionId, SessionState, Token};
 
@@ -23,11 +23,13 @@ use crate::{Error, Fence, Grant, LossReason, Lost, Name, Session, SessionId, Ses
 pub struct Shard {
     inner: Arc<Inner>,
     /// Set in the application's clones, which delay the release.
-    _in_use: Option<watch::Receiver<()>>,
+    _in_use: Option<Usage>,
 }
 
 struct Inner {
     id: String,
+    /// Name of the group, for errors.
+    group: String,
     /// Makes the fenced writes. It knows the session's deadline, but not the ownership's.
     grant: Grant,
     state: watch::Sender<SessionState>,
@@ -70,6 +72,10 @@ impl Holder for Shard {
 
     fn remaining(&self) -> Duration {
         Shard::remaining(self)
+    }
+
+    fn usage(&self) -> Option<Usage> {
+        Some(Arc::new(self.inner.users.subscribe()))
     }
 }
 
@@ -118,6 +124,7 @@ impl Shard {
         let (lost, receiver) = watch::channel(None);
         let inner = Arc::new(Inner {
             id,
+            group: keys.name().to_owned(),
             grant: Grant::new(
                 Limit::default(),
                 session.clone(),
@@ -144,11 +151,11 @@ impl Shard {
         }
     }
 
-    /// Returns a clone for the application.
+    /// Returns a clone for the handler, which also delays the release of the enclosing holds.
     pub(super) fn lend(&self) -> Self {
         Self {
             inner: self.inner.clone(),
-            _in_use: Some(self.inner.users.subscribe()),
+            _in_use: Some(Arc::new((self.usage(), Enclosing::current().usages()))),
         }
     }
 
@@ -283,7 +290,7 @@ impl Shard {
         // The clock is read under the lock, so that a concurrent extension cannot revive an ownership that was reported as lost.
         let loss = self.loss(*self.inner.state.borrow());
         match loss {
-            Some(reason) => Err(Error::lost(reason).naming(&self.fence().name)),
+            Some(reason) => Err(Error::lost(reason).naming(&self.inner.group)),
             None => self.inner.grant.check_held(),
         }
     }

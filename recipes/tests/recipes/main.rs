@@ -23,6 +23,7 @@ mod multi_lock;
 mod mutex;
 mod mutex_stress;
 mod outage;
+mod own_leases;
 mod possible_deadlocks;
 mod queue;
 mod queue_policy;
