@@ -5,7 +5,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use baton_client::{Client, Put};
-use baton_recipes::{Baton, Error, LeaderEvent, Leadership, LossReason};
+use baton_recipes::{
+    Baton, Error, Fence, Grant, LeaderEvent, LeaderLatch, Leadership, LossReason, Lost, Token,
+};
 use baton_test_cluster::grpc_proxy::Action;
 use futures_util::StreamExt;
 use tokio::task::JoinHandle;
@@ -17,6 +19,14 @@ use crate::support::{
 /// Spawns a campaign, and returns once the candidate is queued.
 async fn candidate(baton: &Baton, value: &str) -> JoinHandle<Result<Leadership, Error>> {
     spawn_waiter(baton.election("e").campaign(value)).await
+}
+
+/// Waits until the latch leads with a token above `after`. A grant would delay its resignation.
+async fn term(latch: &LeaderLatch, after: Option<Token>) -> (Fence, Lost) {
+    let mut changes = latch.changes();
+    let next = changes.wait_for(|it| it.as_ref().map(Grant::token) > after);
+    let grant = next.await.unwrap().clone().unwrap();
+    (grant.fence().clone(), grant.lost())
 }
 
 on_both! {
@@ -154,17 +164,12 @@ on_both! {
     async fn a_latch_campaigns_again_when_its_key_is_deleted(server: Server) {
         let baton = server.handle().await;
         let latch = baton.election("e").latch("a");
-        let mut changes = latch.changes();
-        let first = changes.wait_for(Option::is_some).await.unwrap().clone().unwrap();
+        let (first, lost) = term(&latch, None).await;
         assert!(latch.is_leader());
-        baton.mutex("e").force_release(first.token()).await.unwrap();
-        first.lost().await;
-        let is_next = |grant: &Option<baton_recipes::Grant>| {
-            grant.as_ref().is_some_and(|grant| grant.token() > first.token())
-        };
-        changes.wait_for(is_next).await.unwrap();
-        assert!(latch.is_leader() && !first.is_held());
-        drop(first);
+        baton.mutex("e").force_release(first.token).await.unwrap();
+        lost.await;
+        term(&latch, Some(first.token)).await;
+        assert!(latch.is_leader());
         latch.close().await;
         assert_eq!(server.count("e/").await, 0);
     }
@@ -208,20 +213,16 @@ on_both! {
                     _ => Action::DropRequest,
                 });
                 let latch = baton.election("e").latch("a");
-                let mut changes = latch.changes();
-                let first = changes.wait_for(Option::is_some).await.unwrap().clone().unwrap();
+                let (first, lost) = term(&latch, None).await;
                 let leader = baton.election("e").leader().await;
                 if let Ok(leader) = leader {
-                    assert_eq!(leader.unwrap().candidate.token, first.token());
+                    assert_eq!(leader.unwrap().candidate.token, first.token);
                 }
-                server.client.delete(&*first.fence().key).await.unwrap();
-                first.lost().await;
-                let second = changes.wait_for(|grant| {
-                    grant.as_ref().is_some_and(|grant| grant.token() > first.token())
-                }).await.unwrap().clone().unwrap();
-                second.fence().verify(&server.client).await.unwrap();
+                server.client.delete(&*first.key).await.unwrap();
+                lost.await;
+                let (second, _) = term(&latch, Some(first.token)).await;
+                second.verify(&server.client).await.unwrap();
                 assert!(latch.is_leader());
-                drop((first, second));
                 latch.close().await;
                 assert_eq!(server.count("e/").await, 0);
             }

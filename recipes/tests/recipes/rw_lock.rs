@@ -20,14 +20,14 @@ on_both! {
         let writer = a.rw_lock("l").write().await.unwrap();
         let reader = spawn_waiter(b.rw_lock("l").read()).await;
         let next = spawn_waiter(b.rw_lock("l").write()).await;
-        let (grant, token) = (writer.grant().clone(), writer.token());
+        let (fence, signal, token) = (writer.fence().clone(), writer.lost(), writer.token());
         writer.put("data", "1").await.unwrap();
         let downgraded = writer.downgrade().await.unwrap();
         let reader = reader.await.unwrap().unwrap();
         assert_eq!(downgraded.token(), token);
         downgraded.fence().verify(&server.client).await.unwrap();
-        assert!(grant.fence().verify(&server.client).await.is_err());
-        assert!(grant.put("data", "2").await.is_err());
+        assert!(fence.verify(&server.client).await.is_err());
+        assert!(signal.now().is_some());
         reader.release().await.unwrap();
         assert!(!next.is_finished());
         downgraded.release().await.unwrap();

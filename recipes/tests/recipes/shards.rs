@@ -1,11 +1,12 @@
 //! Shard groups: workers, handoffs, losses, management and routing.
 
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use baton_client::{Client, Code, Delete, Put, Txn};
 use baton_recipes::{
-    Baton, Error, LossReason, Shard, ShardConfig, ShardGroup, ShardOwner, ShardRouter, ShardWorker,
-    shard_of,
+    Baton, Error, Fence, LossReason, Lost, Shard, ShardConfig, ShardGroup, ShardOwner, ShardRouter,
+    ShardWorker, shard_of,
 };
 use baton_recipes_core::shards::{Keys, WORKERS_MAX};
 use baton_test_cluster::grpc_proxy::Action;
@@ -27,17 +28,32 @@ struct Running {
 
 /// A running handler. It returns when `finish` is dropped, and a cooperative one also when its shard is stopping.
 struct Handling {
-    shard: Shard,
+    /// Weak, because a clone would delay the release.
+    shard: Weak<Shard>,
+    fence: Fence,
+    signal: Lost,
     finish: oneshot::Sender<()>,
+}
+
+impl Handling {
+    fn shard(&self) -> Arc<Shard> {
+        self.shard.upgrade().expect("the handler is running")
+    }
+
+    async fn lost(&self) -> LossReason {
+        self.signal.clone().await
+    }
 }
 
 impl Running {
     fn start(worker: ShardWorker, is_cooperative: bool) -> Self {
         let (sender, started) = mpsc::unbounded_channel();
         let handler = async move |shard: Shard| {
-            let (finish, finished) = oneshot::channel();
+            let (shard, (finish, finished)) = (Arc::new(shard), oneshot::channel());
             let handling = Handling {
-                shard: shard.clone(),
+                shard: Arc::downgrade(&shard),
+                fence: shard.fence().clone(),
+                signal: shard.lost(),
                 finish,
             };
             let _ = sender.send(handling);
@@ -119,17 +135,17 @@ fn the_next_owner_starts_after_the_handoff_with_a_greater_token() {
         let old = a.next().await;
         let mut b = Running::manual(group.worker().id("b"));
         assert!(group.drain("a").await.unwrap());
-        old.shard.stopping().await;
-        assert!(matches!(old.shard.check(), Err(Error::Handoff { .. })));
-        let checkpoint = old.shard.put("checkpoint", "1").await.unwrap();
+        old.shard().stopping().await;
+        assert!(matches!(old.shard().check(), Err(Error::Handoff { .. })));
+        let checkpoint = old.shard().put("checkpoint", "1").await.unwrap();
 
         drop(old.finish);
         let new = b.next().await;
-        assert!(new.shard.token().revision() > checkpoint);
-        assert_eq!(old.shard.lost().await, LossReason::Released);
-        let stale = old.shard.fence().verify(&server.client).await;
+        assert!(new.fence.token.revision() > checkpoint);
+        assert_eq!(old.signal.await, LossReason::Released);
+        let stale = old.fence.verify(&server.client).await;
         assert!(matches!(stale, Err(Error::Stale { .. })), "{stale:?}");
-        new.shard.fence().verify(&server.client).await.unwrap();
+        new.fence.verify(&server.client).await.unwrap();
     });
 }
 
@@ -141,8 +157,8 @@ fn a_shutdown_hands_off_every_shard_and_leaves_nothing_behind() {
         let handlers = [worker.next().await, worker.next().await];
         let stopped = tokio::spawn(worker.stop());
         for handler in handlers {
-            handler.shard.stopping().await;
-            handler.shard.put("checkpoint", "1").await.unwrap();
+            handler.shard().stopping().await;
+            handler.shard().put("checkpoint", "1").await.unwrap();
         }
         stopped.await.unwrap();
         let info = group.info().await.unwrap();
@@ -158,8 +174,8 @@ fn the_shutdown_of_the_handle_waits_for_its_shard_workers() {
         let mut worker = Running::manual(group.worker().create(ShardConfig::count(1)));
         let handling = worker.next().await;
         let shutdown = tokio::spawn(async move { baton.shutdown().await });
-        handling.shard.stopping().await;
-        handling.shard.put("checkpoint", "1").await.unwrap();
+        handling.shard().stopping().await;
+        handling.shard().put("checkpoint", "1").await.unwrap();
         assert!(!shutdown.is_finished());
         drop(handling);
         shutdown.await.unwrap().unwrap();
@@ -236,10 +252,11 @@ fn a_handler_that_ignores_the_handoff_is_dropped_after_the_drain_timeout() {
         let group = group(&server, config).await;
         let mut worker = Running::manual(group.worker().id("a"));
         let mut handling = worker.next().await;
+        let shard = Shard::clone(&handling.shard());
         group.drain("a").await.unwrap();
         handling.finish.closed().await;
-        assert_eq!(handling.shard.lost().await, LossReason::ShardRevoked);
-        let write = handling.shard.put("k", "v").await;
+        assert_eq!(handling.lost().await, LossReason::ShardRevoked);
+        let write = shard.put("k", "v").await;
         assert!(matches!(write, Err(Error::Lost { .. })), "{write:?}");
     });
 }
@@ -251,14 +268,14 @@ fn an_ownership_that_is_not_synced_is_lost_although_its_session_lives() {
         let (proxy, client) = server.proxy().await;
         let mut worker = Running::manual(short_lived(&client, "a"));
         let old = worker.next().await;
+        let session = old.shard().session().id();
         proxy.always(Action::DropRequest, |path, _| path.ends_with("/SyncShards"));
-        assert_eq!(old.shard.lost().await, LossReason::NotExtended);
+        assert_eq!(old.lost().await, LossReason::NotExtended);
 
         proxy.rule(|_, _| Action::Pass);
         let new = worker.next().await;
-        assert_eq!(new.shard.session().id(), old.shard.session().id());
-        assert!(new.shard.token() > old.shard.token());
-        assert!(!old.shard.is_held());
+        assert_eq!(new.shard().session().id(), session);
+        assert!(new.fence.token > old.fence.token);
     });
 }
 
@@ -293,7 +310,7 @@ fn a_worker_that_is_cut_off_loses_its_shard_before_the_next_owner_starts() {
         let mut b = Running::manual(group.worker().id("b"));
         proxy.cut();
         b.next().await;
-        assert!(matches!(old.shard.check(), Err(Error::Lost { .. })));
+        assert!(matches!(old.shard().check(), Err(Error::Lost { .. })));
     });
 }
 
@@ -303,16 +320,17 @@ fn a_worker_joins_again_after_a_session_loss_and_waits_for_the_old_handler() {
         let group = group(&server, ShardConfig::count(2)).await;
         let mut worker = Running::manual(group.worker().stop_timeout(NEVER));
         let (slow, quick) = (worker.next().await, worker.next().await);
-        server.revoke(slow.shard.session()).await;
-        assert_eq!(slow.shard.lost().await, LossReason::Revoked);
+        let ids = [&slow, &quick].map(|it| it.shard().id().to_owned());
+        server.revoke(slow.shard().session()).await;
+        assert_eq!(slow.lost().await, LossReason::Revoked);
         drop(quick.finish);
         let first = worker.next().await;
-        assert_eq!(first.shard.id(), quick.shard.id());
-        first.shard.put("k", "v").await.unwrap();
+        assert_eq!(first.shard().id(), ids[1]);
+        first.shard().put("k", "v").await.unwrap();
         assert!(worker.started.is_empty());
 
         drop(slow.finish);
-        assert_eq!(worker.next().await.shard.id(), slow.shard.id());
+        assert_eq!(worker.next().await.shard().id(), ids[0]);
     });
 }
 
@@ -324,7 +342,7 @@ fn a_worker_whose_registration_is_deleted_joins_again() {
         let old = worker.next().await;
         let key = Keys::new("g").unwrap().worker("a");
         server.client.delete(Delete::key(key)).await.unwrap();
-        assert!(worker.next().await.shard.token() > old.shard.token());
+        assert!(worker.next().await.fence.token > old.fence.token);
     });
 }
 
@@ -339,7 +357,7 @@ fn a_join_with_an_unknown_outcome_cannot_take_effect_later() {
         let handling = worker.next().await;
         assert_eq!(proxy.deliver().await, 1);
         let workers = group.info().await.unwrap().workers;
-        assert_eq!(workers[0].session, Some(handling.shard.session().id()));
+        assert_eq!(workers[0].session, Some(handling.shard().session().id()));
     });
 }
 
@@ -352,7 +370,7 @@ fn a_replaced_worker_hands_off_its_shards_and_fails() {
         let mut new = Running::cooperative(group.worker().id("a"));
         let error = old.task.await.unwrap().unwrap_err();
         assert!(matches!(error, Error::Replaced { .. }), "{error}");
-        new.next().await.shard.check().unwrap();
+        new.next().await.shard().check().unwrap();
     });
 }
 
@@ -385,7 +403,7 @@ fn a_stalled_handler_that_keeps_running_does_not_keep_its_shard() {
         let mut a = Running::manual(stalling.stall_timeout(Duration::from_millis(100)));
         let old = a.next().await;
         let mut b = Running::manual(group.worker().id("b"));
-        assert_eq!(old.shard.lost().await, LossReason::TimeLimit);
+        assert_eq!(old.lost().await, LossReason::TimeLimit);
         b.next().await;
         assert_eq!(group.info().await.unwrap().failures[0].worker, "a");
     });

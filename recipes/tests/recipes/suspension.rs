@@ -24,7 +24,7 @@ fn a_suspended_hold_is_lost_until_it_is_resumed_with_its_token() {
     run_test(baton(), async |server| {
         let (proxy, baton, session) = server.handle_for_outage(GRACE).await;
         let mut guard = baton.multi_lock(["a", "b"]).lock().await.unwrap();
-        let (earlier, state) = (guard.grant().clone(), session.state());
+        let (earlier, token, state) = (guard.lost(), guard.token(), session.state());
         suspend(&proxy, &session).await;
         assert_eq!(guard.lost().await, LossReason::Suspended);
         assert!(!session.is_alive());
@@ -32,10 +32,9 @@ fn a_suspended_hold_is_lost_until_it_is_resumed_with_its_token() {
         assert_eq!(baton.session().await.unwrap().id(), session.id());
         assert!(!guard.is_held() && guard.put("k", "").await.is_err());
         guard.resume().await.unwrap();
-        assert_eq!((guard.token(), guard.lost().now()), (earlier.token(), None));
+        assert_eq!((guard.token(), guard.lost().now()), (token, None));
         guard.put("k", "").await.unwrap();
-        assert!(!earlier.is_held());
-        drop(earlier);
+        assert_eq!(earlier.now(), Some(LossReason::Suspended));
         assert_eq!(*state.borrow(), SessionState::Lost(LossReason::Suspended));
         guard.release().await.unwrap();
     });
@@ -158,9 +157,10 @@ fn a_worker_releases_its_job_and_continues() {
         let first = jobs.recv().await.unwrap();
         proxy.cut();
         assert_eq!(first.stopped().await, Stop::Lost(LossReason::Suspended));
+        assert!(!first.is_held());
+        drop(first);
         proxy.heal();
         assert_eq!(jobs.recv().await.unwrap().attempt(), 1);
-        assert!(!first.is_held());
     });
 }
 

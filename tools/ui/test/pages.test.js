@@ -295,7 +295,7 @@ test("a queue that is held back links to the full queue, with its name as text",
     await cluster.push(queue, 2)
     const [{ id, fencing_token } = {}] = await cluster.claim(queue, 1)
     const follow_ups = ["first", "second"].map(text => ({ queue: MARKUP, job: { text } }))
-    await cluster.call("/v1/queue/acknowledge", { queue, id, fencing_token, follow_ups, exceed_capacity: true })
+    await cluster.call("/v1/queue/acknowledge", { queue, id, fencing_token, follow_ups })
     for (const route of [`queues?q=${queue}`, `queue/${queue}`]) {
         await ui.go(route)
         await ui.shows(`Held back by ${MARKUP}`)
@@ -312,7 +312,7 @@ test("a queue that is held back links to the full queue, with its name as text",
 test("an unset policy shows its default value", async () => {
     await cluster.push("defaults", 1)
     await ui.go("queue/defaults")
-    await ui.shows("Maximum backoff 10 min (default)")
+    await ui.shows("Maximum backoff 24 h (default)")
 })
 
 test("a shard worker shows the label of its session", async () => {
@@ -378,9 +378,10 @@ test("a queue shows its tenants and the dead parts of its sets, with their names
     await cluster.deadLetter(queue, 1, "timeout")
     await ui.go(`queue/${queue}`)
     await ui.hasRows("Largest tenants", ["Tenant", "Available"], [`${MARKUP} | 2`])
-    await ui.hasRows("Awaited sets", ["Set", "Parts left", "Dead parts"], [`${MARKUP} | 3 | 1`])
+    await ui.hasRows("Awaited sets", ["Set", "Parts", "Parts left", "Dead parts"], [`${MARKUP} | 3 | 3 | 1`])
     await ui.main.getByRole("table", { name: "Awaited sets" }).getByRole("link").last().click()
     await ui.shows(`After set ${MARKUP}`)
+    await ui.shows("Batch 0 of 3 parts finished, 1 dead")
 })
 
 test("the error filter hides other jobs, and the actions that would affect them", async () => {

@@ -10,7 +10,7 @@ use baton_proto::v1::{
     FailJobRequest, HoldRequest, Job, JobResult, PushJobRequest, PushJobsRequest, ReturnJobRequest,
     TakeJobsRequest, job_result, new_job, push_job_request,
 };
-use baton_recipes::{Error, Failed, NewJob, Queue};
+use baton_recipes::{Error, Failed, JobInfo, JobQuery, JobState, NewJob, Queue};
 use rand::RngExt;
 use tokio::time::Instant;
 
@@ -60,6 +60,18 @@ fn payload(job: &Job) -> &str {
     match &job.content {
         Some(Content::Text(text)) => text,
         Some(Content::Data(_)) | None => "",
+    }
+}
+
+async fn dead_jobs(queue: &Queue) -> Result<Vec<JobInfo>, Error> {
+    let (mut jobs, mut query) = (Vec::new(), JobQuery::new(JobState::Dead));
+    loop {
+        let page = queue.view().jobs(query).await?;
+        jobs.extend(page.jobs);
+        match page.next {
+            Some(cursor) => query = JobQuery::new(JobState::Dead).after(cursor),
+            None => return Ok(jobs),
+        }
     }
 }
 
@@ -390,7 +402,7 @@ impl Actor {
             }
         }
         let started_at = self.now();
-        for dead in queue.dead_jobs(None, usize::MAX).await? {
+        for dead in dead_jobs(&queue).await? {
             let payload = String::from_utf8_lossy(&dead.payload).into_owned();
             let (id, attempts) = (dead.id.to_string(), dead.attempts);
             self.record(

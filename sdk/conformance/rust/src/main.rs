@@ -23,7 +23,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use connection::Connection;
 use guard::Guard;
 use protocol::{Acquire, Command, Failure, Lock, Outcome, Request, emit};
-use work::{Handle, Held, Instruction, Works};
+use work::{Held, Instruction, Scope, Works};
 
 /// Longer than any scenario, so that a worker never drops a handler that is slow to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -112,7 +112,7 @@ impl Driver {
                 std::thread::sleep(Duration::from_millis(stall_ms.unwrap_or(0)));
                 let work = self.works.get(work);
                 let is_held = match work.held() {
-                    held @ Held::Lock { .. } => match work.grant() {
+                    held @ Held::Signal { .. } => match work.grant() {
                         Some(grant) => grant.is_held(),
                         None => !held.is_signalled(),
                     },
@@ -129,7 +129,7 @@ impl Driver {
             Command::Put { work, key, value } => {
                 let work = self.works.get(work);
                 let written = match work.held() {
-                    Held::Lock { .. } => {
+                    Held::Signal { .. } => {
                         let ended = || Failure::new("Lost", "the work has dropped its grant");
                         work.grant().ok_or_else(ended)?.put(key, value).await
                     }
@@ -213,7 +213,6 @@ impl Driver {
                 self.works.drop_idle_guards();
                 self.connection.shutdown().await?;
                 self.connection.drop_handle();
-                self.works.forget_ended();
             }
             Command::Health => self.connection.baton()?.health().await?,
             // The library has one Tokio task per hold, which costs only memory, so this counts threads.
@@ -265,8 +264,8 @@ impl Driver {
     /// Runs a block or a leader callback.
     async fn perform(&self, id: u64, grant: Grant, blind: bool) -> anyhow::Result<()> {
         let work = self.works.start_under(id, grant, None);
-        let handle = Scope(self.works.get(work.number));
-        handle.0.conclude(work.run(blind).await.outcome)
+        let handle = self.works.get(work.number);
+        handle.conclude(self.works.perform(work, blind).await.outcome)
     }
 
     async fn lead(self: Arc<Self>, id: u64, name: String, value: String) -> Result<(), Failure> {
@@ -415,7 +414,7 @@ impl Driver {
             .until(self.cancelled(id));
         let worked = worker.work(async move |job| {
             let work = works.start(id, Held::Job(job.clone()), jobs::describe(&job));
-            jobs::conclude(&job, work.run(false).await)
+            jobs::conclude(&job, works.perform(work, false).await)
         });
         Ok(worked.await?)
     }
@@ -440,12 +439,8 @@ impl Driver {
             .until(self.cancelled(id));
         let worked = worker.work(async move |shard| {
             let fields = json!({"shard": shard.id()});
-            match works
-                .start(id, Held::Shard(shard), fields)
-                .run(false)
-                .await
-                .outcome
-            {
+            let work = works.start(id, Held::Shard(shard), fields);
+            match works.perform(work, false).await.outcome {
                 Outcome::Ok | Outcome::Stop => Ok(()),
                 _ => anyhow::bail!("boom"),
             }
@@ -470,15 +465,6 @@ async fn report_terms(works: Arc<Works>, id: u64, latch: LeaderLatch) {
         if changes.changed().await.is_err() {
             return;
         }
-    }
-}
-
-/// Drops the grant and the guard of a block or a callback with its future.
-struct Scope(Arc<Handle>);
-
-impl Drop for Scope {
-    fn drop(&mut self) {
-        self.0.end();
     }
 }
 

@@ -16,8 +16,8 @@ use crate::protocol::{Ending, Failure, Outcome, emit};
 /// The resource that a work item holds.
 #[derive(Clone)]
 pub enum Held {
-    /// Has no grant, which would delay the release.
-    Lock {
+    /// A lock, a term, or any work that has ended. Unlike a clone, this delays no release.
+    Signal {
         token: Token,
         signal: Arc<Mutex<Lost>>,
     },
@@ -27,15 +27,17 @@ pub enum Held {
 
 impl Held {
     pub fn lock(grant: &Grant) -> Self {
-        Self::Lock {
-            token: grant.token(),
-            signal: Arc::new(Mutex::new(grant.lost())),
-        }
+        Self::signal(grant.token(), grant.lost())
+    }
+
+    fn signal(token: Token, signal: Lost) -> Self {
+        let signal = Arc::new(Mutex::new(signal));
+        Self::Signal { token, signal }
     }
 
     pub fn is_signalled(&self) -> bool {
         match self {
-            Self::Lock { signal, .. } => signal.lock().now().is_some(),
+            Self::Signal { signal, .. } => signal.lock().now().is_some(),
             Self::Job(_) | Self::Shard(_) => unreachable!("`step` is only for locks and terms"),
         }
     }
@@ -72,6 +74,14 @@ impl Handle {
 
     /// Stops using the hold, and returns its guard if it has one.
     pub fn end(&self) -> Option<Guard> {
+        let ended = match self.held() {
+            Held::Signal { .. } => None,
+            Held::Job(job) => Some(Held::signal(job.token(), job.lost())),
+            Held::Shard(shard) => Some(Held::signal(shard.token(), shard.lost())),
+        };
+        if let Some(ended) = ended {
+            self.held.send_replace(ended);
+        }
         self.grant.lock().take();
         self.guard.lock().take()
     }
@@ -106,9 +116,18 @@ impl Handle {
     }
 }
 
+/// Stops using a hold when the work's future ends or is dropped.
+pub struct Scope(pub Arc<Handle>);
+
+impl Drop for Scope {
+    fn drop(&mut self) {
+        self.0.end();
+    }
+}
+
 /// Every work so far. A work's number is its index.
 #[derive(Default)]
-pub struct Works(Mutex<Vec<Option<Arc<Handle>>>>);
+pub struct Works(Mutex<Vec<Arc<Handle>>>);
 
 impl Works {
     /// Starts the work of a lock or a term.
@@ -126,16 +145,16 @@ impl Works {
         let (current, changes) = watch::channel(held.clone());
         let mut works = self.0.lock();
         let number = works.len();
-        works.push(Some(Arc::new(Handle {
+        works.push(Arc::new(Handle {
             id,
             held: current,
             instructions: sender,
             guard: Mutex::default(),
             grant: Mutex::default(),
             last_error: Mutex::default(),
-        })));
+        }));
         let token = match &held {
-            Held::Lock { token, .. } => *token,
+            Held::Signal { token, .. } => *token,
             Held::Job(job) => job.token(),
             Held::Shard(shard) => shard.token(),
         };
@@ -152,17 +171,20 @@ impl Works {
     }
 
     pub fn get(&self, number: usize) -> Arc<Handle> {
-        let handle = self.0.lock()[number].clone();
-        handle.expect("no command names a work that ended before `close`")
+        self.0.lock()[number].clone()
+    }
+
+    /// Runs a work until `finish`, and then stops using its hold.
+    pub async fn perform(&self, work: Work, blind: bool) -> Ending {
+        let _scope = Scope(self.get(work.number));
+        work.run(blind).await
     }
 
     /// Waits until the works of command `id` have ended.
     pub async fn ended(&self, id: u64) {
         let handles = self.0.lock().clone();
         for handle in handles {
-            if let Some(handle) = handle
-                && handle.id == id
-            {
+            if handle.id == id {
                 handle.instructions.closed().await;
             }
         }
@@ -171,15 +193,8 @@ impl Works {
     /// Drops the guards that no work uses or watches, as the caller of a shutdown must.
     pub fn drop_idle_guards(&self) {
         let works = self.0.lock();
-        let idle = works.iter().flatten().filter(|it| it.held.is_closed());
+        let idle = works.iter().filter(|it| it.held.is_closed());
         idle.for_each(|it| drop(it.end()));
-    }
-
-    /// Drops the jobs and shards of ended work, which keep the client's connections open.
-    pub fn forget_ended(&self) {
-        for work in self.0.lock().iter_mut() {
-            work.take_if(|it| it.held.is_closed() && !matches!(it.held(), Held::Lock { .. }));
-        }
     }
 }
 
@@ -255,7 +270,7 @@ impl Drop for Work {
 
 async fn stopped(held: &Held) {
     match held {
-        Held::Lock { signal, .. } => {
+        Held::Signal { signal, .. } => {
             let signal = signal.lock().clone();
             signal.await;
         }
@@ -267,6 +282,6 @@ async fn stopped(held: &Held) {
 async fn shard_lost(held: &Held) {
     match held {
         Held::Shard(shard) => _ = shard.lost().await,
-        Held::Lock { .. } | Held::Job(_) => pending().await,
+        Held::Signal { .. } | Held::Job(_) => pending().await,
     }
 }
