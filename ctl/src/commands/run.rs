@@ -16,7 +16,7 @@ use clap::{Args, ValueEnum};
 pub use self::scheduler::now;
 use self::scheduler::{Claimed, Scheduler, is_denied};
 use super::hold::nesting::{self, Wanted};
-use super::session::{Options, Session};
+use super::session::Options;
 use crate::context::Context;
 use crate::error::{Failure, Result};
 use crate::signals::{Signals, exit_code_for};

@@ -4,7 +4,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use baton_client::{Client, Code, Error as ClientError, Outcome, Reason, Refusal, RequestId, v1};
+use baton_client::{Code, Error as ClientError, Outcome, Reason, Refusal, RequestId, v1};
 
 use super::handle::{Phase, SessionQueue};
 use crate::retry::{Backoff, is_transient};

@@ -151,7 +151,7 @@ impl Tasks {
 
     /// Runs the handler and reports the outcome. Returns the next job, if the same commit has claimed one.
     async fn run(self: &Arc<Self>, job: &ActiveJob) -> Result<Option<Job>, Error> {
-        let mut operation = Operation::start(Stage::Job, "queue", job.queue(), &Span::none());
+        let operation = Operation::start(Stage::Job, "queue", job.queue(), &Span::none());
         operation.set_token(job.token());
         operation.set_job(job.id());
         let mut attempt = Attempt::start(job, self.handler.clone(), operation.span.clone());
