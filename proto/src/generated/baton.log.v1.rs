@@ -390,6 +390,13 @@ pub struct QueueStep {
     /// The feature level that introduced the planner's rules, or 0 before level 17. It also applies to the step's follow-ups.
     #[prost(uint32, tag = "9")]
     pub rules: u32,
+    /// Number of jobs that later steps of the same call push. The capacity and job quotas must have room for them too. This and
+    /// `is_admitted` need the rules of feature level 22.
+    #[prost(uint64, tag = "10")]
+    pub remaining: u64,
+    /// Skips the capacity, for a tick or for a later step of a call whose first step had room.
+    #[prost(bool, tag = "11")]
+    pub is_admitted: bool,
 }
 /// A new job. Empty and zero fields mean "none".
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -429,6 +436,9 @@ pub struct QueuePush {
     /// Needs the rules of feature level 21.
     #[prost(bool, tag = "13")]
     pub allows_empty_set: bool,
+    /// Needs the rules of feature level 22.
+    #[prost(bool, tag = "14")]
+    pub allows_dead_parts: bool,
 }
 /// Ends or updates the claim on a job.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -462,7 +472,7 @@ pub struct QueueFinish {
     /// For `ACKNOWLEDGE`, steps that only push. They take effect together with the acknowledgement, or not at all.
     #[prost(message, repeated, tag = "11")]
     pub follow_ups: ::prost::alloc::vec::Vec<QueueStep>,
-    /// Whether the follow-ups may exceed a capacity. Needs the rules of feature level 21.
+    /// Whether the follow-ups may exceed a capacity. Only the rules of feature level 21 read it. Later ones always let them.
     #[prost(bool, tag = "12")]
     pub exceeds_capacity: bool,
 }
@@ -531,6 +541,9 @@ pub struct QueueWrite {
     pub key: ::prost::bytes::Bytes,
     #[prost(bytes = "bytes", tag = "2")]
     pub value: ::prost::bytes::Bytes,
+    /// Deletes the key. Needs the rules of feature level 22.
+    #[prost(bool, tag = "3")]
+    pub is_delete: bool,
 }
 /// A worker's request for jobs.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -589,6 +602,9 @@ pub struct QueueStepResult {
     /// Revision at which the jobs were finished, or 0 if all were lost.
     #[prost(int64, tag = "8")]
     pub finished_at: i64,
+    /// Whether the IDs of the pushed jobs have a tag for their deduplication key. Since level 22.
+    #[prost(bool, tag = "9")]
+    pub has_key_tags: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct QueueDuplicate {
@@ -628,6 +644,9 @@ pub struct QueueDelivery {
     /// In delivery order.
     #[prost(string, repeated, tag = "4")]
     pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Maximum attempts of the jobs that have no limit of their own. Since level 22.
+    #[prost(uint32, tag = "5")]
+    pub attempts: u32,
 }
 /// The attributes that a member publishes when it starts serving.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -282,6 +282,7 @@ mod tests {
             let results = vec![QueueWrite {
                 key: "r".into(),
                 value: result,
+                is_delete: false,
             }];
             Priority::of_step(&QueueStep {
                 push: vec![QueuePush::default(); pushed],

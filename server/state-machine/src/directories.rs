@@ -8,6 +8,8 @@
 //! visits each of them. Numbered waiters can have a subdirectory each, so the readers of a lock, its numbered writers, and the queue
 //! of a semaphore are each indexed as one *flat* directory that includes its subdirectories.
 
+mod follow_ups;
+mod holds;
 mod jobs;
 mod queues;
 mod sets;
@@ -15,7 +17,7 @@ mod sums;
 mod tenants;
 
 use std::cmp::Ordering;
-use std::collections::{BTreeMap, btree_map};
+use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::ops::Bound;
 
 use baton_recipes_core::name::{READERS, WRITERS};
@@ -24,6 +26,8 @@ use baton_recipes_core::wait_queue::semaphore;
 use baton_recipes_core::{RESERVED, run_once};
 use smallvec::SmallVec;
 
+pub(crate) use self::follow_ups::FollowUps;
+pub(crate) use self::holds::{Hold, Holds};
 use self::jobs::JobIndex;
 pub(crate) use self::queues::QueueIndex;
 use self::queues::Queues;
@@ -161,6 +165,14 @@ pub(crate) struct Directories {
     memory: u64,
     pub jobs: JobIndex,
     pub queues: Queues,
+}
+
+/// Adds `item` to an index, or removes it.
+fn include<T: Ord>(set: &mut BTreeSet<T>, item: T, is_member: bool) {
+    match is_member {
+        true => set.insert(item),
+        false => set.remove(&item),
+    };
 }
 
 /// Splits a key into directory and name. Returns `None` if it has no `/`.

@@ -72,6 +72,22 @@ impl State {
         writes.check()
     }
 
+    /// Checks that the quotas on `prefix` have room for `added` more keys.
+    pub(crate) fn check_key_quotas(&self, prefix: &[u8], added: u64) -> Result<(), ApplyError> {
+        let quotas = prefixes_of(&self.quotas.by_prefix, prefix);
+        let usage_after = quotas.map(|(prefix, quota)| {
+            let keys = quota.usage.keys.saturating_add(added);
+            (
+                prefix,
+                Usage {
+                    keys,
+                    ..quota.usage
+                },
+            )
+        });
+        Writes::new(self).check_limits(&usage_after.collect())
+    }
+
     /// Checks the net effect of the branches that a transaction takes against the quotas.
     pub(crate) fn check_txn_quotas(
         &self,

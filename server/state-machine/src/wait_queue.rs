@@ -50,6 +50,11 @@ impl State {
         Some(self.index.get(key)?.0.lease)
     }
 
+    /// Returns the length of a key's value, or 0 if the key does not exist.
+    pub fn value_len(&self, key: &[u8]) -> usize {
+        self.index.find(key).map_or(0, crate::quotas::value_len)
+    }
+
     /// Returns the mod revision of a key, if it exists.
     pub fn mod_revision(&self, key: &[u8]) -> Option<i64> {
         Some(self.index.get(key)?.0.main)

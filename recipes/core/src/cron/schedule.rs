@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use super::tally::Tally;
 use super::timetable::{Due, Missed, Timetable};
-use crate::job_queue::{self, Dir, NewJob, id};
+use crate::job_queue::{self, Dir, NewJob, Tags, id};
 use crate::name::check_segment;
 use crate::txn::{self, delete, get, if_created, if_modified, put, when};
 
@@ -229,6 +229,10 @@ impl Stored {
             };
             wanted = old.ok_or_else(missing)?.schedule.clone();
         }
+        // Only 0.1.5 and earlier store no policy. They mean `SKIP`, which such a schedule keeps.
+        if old.is_none_or(|old| old.schedule.missed.is_some()) {
+            wanted.missed.get_or_insert(Missed::Last.into());
+        }
         let timetable = validate(&wanted, zones)?;
         wanted.cron = timetable.text().to_owned();
         wanted.time_zone = timetable.zone_name().to_owned();
@@ -349,11 +353,17 @@ impl Schedule<'_> {
         }
     }
 
-    /// Returns the key whose existence means that a tick must be skipped, if the schedule forbids overlaps.
+    /// Returns the deduplication key of the schedule's jobs, if they have one.
+    fn dedup_key(&self) -> Option<String> {
+        match self.definition.key.as_str() {
+            "" => (self.definition.overlap() == Overlap::Forbid).then(|| self.stored.keys.tag()),
+            key => Some(key.to_owned()),
+        }
+    }
+
+    /// Returns the key whose existence means that a tick must be skipped, if there is one.
     pub fn overlap_key(&self) -> Option<Bytes> {
-        let keys = &self.stored.keys;
-        (self.definition.overlap() == Overlap::Forbid)
-            .then(|| keys.queue.key(Dir::Dedup, &keys.tag()))
+        Some(self.stored.keys.queue.key(Dir::Dedup, &self.dedup_key()?))
     }
 
     /// Returns the transaction that pushes the job of `tick`. The job's enqueue time is `tick`, so that its worker knows which
@@ -366,12 +376,22 @@ impl Schedule<'_> {
             .priority
             .and_then(|it| it.try_into().ok())
             .unwrap_or(job.priority);
-        match self.definition.overlap() {
-            Overlap::Allow => {}
-            Overlap::Forbid => job.metadata.key = Some(keys.tag()),
-            Overlap::Serialize => job.metadata.group = Some(keys.tag()),
-        }
-        let id = id::timed(job.priority, tick * 1000, random, None);
+        let pb::Schedule {
+            tenant, attempts, ..
+        } = self.definition;
+        job.metadata.key = self.dedup_key();
+        job.metadata.group = (self.definition.overlap() == Overlap::Serialize).then(|| keys.tag());
+        job.metadata.relations.tenant = (!tenant.is_empty()).then(|| tenant.clone());
+        job.metadata.options.attempts = (*attempts > 0).then_some(*attempts);
+        // Without a tag for the key, `unique_for_ms` does not apply to the job.
+        let tags = Tags {
+            key: 0,
+            ..job.metadata.tags()
+        };
+        let id = format!(
+            "{}{tags}",
+            id::timed(job.priority, tick * 1000, random, None)
+        );
         let mut ops = vec![
             job.push(&keys.queue, &id, false),
             put(&keys.queue.schedule_marker(&id), Bytes::new(), 0),

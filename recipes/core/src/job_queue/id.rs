@@ -3,7 +3,7 @@
 //! The name of a new job is `<enqueue time>-<random>[-<index>]` in hexadecimal, because a plain job has no metadata that could hold
 //! the time. Names from other clients can be anything.
 //!
-//! A job with a tenant or a set always has an index, which its [`Tags`](super::Tags) follow.
+//! A job with [`Tags`](super::Tags) always has an index, which the tags follow.
 
 use std::fmt::Write;
 

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::options::{JobOptions, is_default};
 use super::policy::{DEFAULT_PRIORITY, ERROR_MAX, HEADER_BYTES_MAX, HEADERS_MAX};
-use super::relations::Relations;
+use super::relations::{Relations, Tags};
 use crate::name::{NameError, check_segment};
 
 /// A job to push.
@@ -56,7 +56,7 @@ macro_rules! from_message {
             // No `..`, so that a field added to the message must be handled here.
             let pb::$message {
                 content, priority, delay_ms, group, key, headers, attempts, time_limit_ms, start_ms, on_duplicate,
-                tenant, part_of, after, allow_empty_set, allow_dead_parts: _, $($other: _,)*
+                tenant, part_of, after, allow_empty_set, allow_dead_parts, $($other: _,)*
             } = message;
             let priority = priority.unwrap_or(DEFAULT_PRIORITY.into());
             let job = Self {
@@ -72,7 +72,7 @@ macro_rules! from_message {
                 })?,
                 allows_empty_set: allow_empty_set,
                 metadata: JobMetadata {
-                    relations: Relations::new(&tenant, &part_of, &after),
+                    relations: Relations::new(&tenant, &part_of, &after, allow_dead_parts),
                     group: Some(group).filter(|group| !group.is_empty()),
                     key: Some(key).filter(|key| !key.is_empty()),
                     options: JobOptions {
@@ -161,6 +161,11 @@ impl NewJob {
             "a job cannot have both after and part_of, because sets do not nest: put all parts in one \
              set, or let the waiting job push the next batch"
                 .to_owned()
+        } else if self.metadata.relations.allows_dead_parts
+            && self.metadata.relations.after.is_none()
+        {
+            "allow_dead_parts is set, but the job waits for no set: set it on the job with after"
+                .to_owned()
         } else if let Some(other) = self.conflict_with_after() {
             format!(
                 "a job cannot have both after and {other}: give {other} to a follow-up of the job"
@@ -248,6 +253,14 @@ impl JobMetadata {
         serde_json::from_slice(value).unwrap_or_default()
     }
 
+    /// Returns the tags of a job that is pushed directly with this metadata.
+    pub fn tags(&self) -> Tags {
+        Tags {
+            key: Tags::hash(self.key.as_deref().unwrap_or_default()),
+            ..self.relations.tags()
+        }
+    }
+
     /// Whether a dead job's deduplication key has had a newer payload.
     pub fn is_superseded(&self) -> bool {
         self.relations.is_superseded || self.options.superseded_at.is_some()
@@ -292,7 +305,7 @@ impl JobMetadata {
             part_of: self.relations.part_of.unwrap_or_default(),
             after: self.relations.after.unwrap_or_default(),
             superseded: false,
-            batch: None,
+            batch: self.relations.outcome.map(Into::into),
         }
     }
 }

@@ -49,14 +49,20 @@ pub enum Dir {
     /// `config/policy` and `config/paused`: the queue's settings. `config/rate`: the state of its rate limit.
     Config,
     /// `config/delivery/...`: the tenants' turns and the state of isolation, while the queue has
-    /// jobs. This and the next four are in `config/`, which no release's quotas count as jobs.
+    /// jobs. This and the next seven are in `config/`, which no release's quotas count as jobs.
     Delivery,
     /// `config/set/<tag>`: when a set was opened. Exists until a job waits for the set.
     OpenSet,
+    /// `config/total/<tag>`: the number of parts that were pushed to a set.
+    SetTotal,
+    /// `config/broken/<tag>`: why a set has lost parts. Its waiting jobs are dead-lettered.
+    BrokenSet,
     /// `config/dead/<key>`: the ID of the dead job with the newest payload of a deduplication key.
     DeadKey,
-    /// `config/overfilled/<queue>`: exists while this queue's follow-ups keep that queue over its
-    /// capacity.
+    /// `config/held/<queue>/<tenant>-<tenant>`: the first tenant is held back while `<queue>` is
+    /// full and has available follow-ups of the second. The value is the time of its next turn.
+    Held,
+    /// `config/overfilled/<queue>`: the predecessor of [`Dir::Held`], at feature level 21.
     Overfilled,
     /// `config/after/<id>`: the ID of the successor that waits for the job `<id>`.
     Successor,
@@ -98,7 +104,10 @@ impl Dir {
             Self::Config => "config",
             Self::Delivery => "config/delivery",
             Self::OpenSet => "config/set",
+            Self::SetTotal => "config/total",
+            Self::BrokenSet => "config/broken",
             Self::DeadKey => "config/dead",
+            Self::Held => "config/held",
             Self::Overfilled => "config/overfilled",
             Self::Successor => "config/after",
             Self::Schedule => "schedule",
@@ -178,6 +187,17 @@ impl Keys {
     /// Returns the key that exists while the set with this tag is open.
     pub fn open_set(&self, set: u64) -> Bytes {
         self.key(Dir::OpenSet, &format!("{set:016x}"))
+    }
+
+    /// Returns the key that has the number of parts that were pushed to the set with this tag.
+    pub fn set_total(&self, set: u64) -> Bytes {
+        self.key(Dir::SetTotal, &format!("{set:016x}"))
+    }
+
+    /// Returns the key that a bulk deletion of a set's parts must write in the same transaction.
+    /// The value is the reason with which the set's waiting jobs are dead-lettered.
+    pub fn broken_set(&self, set: u64) -> Bytes {
+        self.key(Dir::BrokenSet, &format!("{set:016x}"))
     }
 
     /// Returns the entry key of a job that waits for a set. No group has an empty name.

@@ -45,7 +45,7 @@ pub use keys::split_key;
 pub use keys::{Dir, Keys, PREFIX};
 pub use options::{JobOptions, shorten_stack_trace};
 pub use push::duplicate_of;
-pub use relations::{Relations, Tags};
+pub use relations::{Outcome, Relations, Tags};
 pub use run::Run;
 pub use stored_policy::{InvalidPolicy, Policy};
 

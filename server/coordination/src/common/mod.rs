@@ -8,5 +8,6 @@ pub(super) mod leader_task;
 pub(super) mod lease;
 pub mod page;
 mod permission;
+mod upgrade;
 
 pub(super) use change_listener::ChangeListener;

@@ -123,7 +123,12 @@ impl Survey {
         problems.extend(waited_for.filter_map(|it| lock(it, thresholds)));
         for info in &self.queues {
             problems.extend(backlog(info, thresholds).into_iter().chain(dead_jobs(info)));
-            problems.extend(overdue_claims(info).into_iter().chain(full_queue(info)));
+            let direct = self.direct_jobs.get(&info.queue).copied().unwrap_or(0);
+            problems.extend(
+                overdue_claims(info)
+                    .into_iter()
+                    .chain(full_queue(info, direct)),
+            );
             problems.extend(isolated_jobs(info));
         }
         problems.extend(self.schedules.iter().filter_map(schedule));
@@ -289,18 +294,21 @@ fn held_back(info: &pb::QueueInfo, jobs: &str) -> pb::Problem {
         resource::new(ResourceKind::Queue, &info.queue),
         &info.held_back_by,
     );
-    let rest =
-        format!("has {jobs}, but is held back by queue {full:?}, which is over its capacity");
-    let remedy = format!("Add workers to queue {full:?}, or raise its capacity.");
+    let rest = format!(
+        "has {jobs}, but is held back by queue {full:?}, which is over its capacity or quota"
+    );
+    let remedy = format!(
+        "Add workers to queue {full:?}, or raise its capacity or quota. If its handlers wait for jobs of this queue, move those jobs to another queue."
+    );
     with_remedy(
         of(&queue, Kind::Backlog, Severity::Warning, &rest),
         Some(&remedy),
     )
 }
 
-fn full_queue(info: &pb::QueueInfo) -> Option<pb::Problem> {
-    let (stats, capacity) = (info.stats?, info.policy?.capacity?);
-    (stats.free + stats.taken + stats.delayed + stats.behind >= capacity).then(|| {
+fn full_queue(info: &pb::QueueInfo, direct_jobs: u64) -> Option<pb::Problem> {
+    let capacity = info.policy?.capacity?;
+    (direct_jobs >= capacity).then(|| {
         let capacity = count(capacity, "job");
         let rest = format!("is full at its capacity of {capacity}, and refuses pushes");
         let queue = resource::new(ResourceKind::Queue, &info.queue);

@@ -46,6 +46,8 @@ pub(crate) struct Survey {
     /// The locks and elections that are in use, and all semaphores.
     pub locks: Vec<LockStatus>,
     pub queues: Vec<pb::QueueInfo>,
+    /// Number of jobs that count towards the capacity, for each queue that has one.
+    pub(super) direct_jobs: BTreeMap<String, u64>,
     /// Without their payloads.
     pub schedules: Vec<pb::ScheduleInfo>,
     pub services: Vec<pb::ServiceInfo>,
@@ -226,9 +228,11 @@ impl Census {
             let nested = waits.iter().filter(|it| it.name == keys::NESTED_COMMAND);
             nested.for_each(|wait| stalls.add_nested_command(wait));
         }
+        let queues = job_queue::manage::all_queues(coordinator).await?;
         Ok(Survey {
             locks,
-            queues: job_queue::manage::all_queues(coordinator).await?,
+            direct_jobs: job_queue::manage::direct_jobs(coordinator, &queues),
+            queues,
             schedules,
             services,
             shard_groups: shards::summary::all(core).await?,

@@ -6,16 +6,18 @@ use baton_proto::log::{
     Caller, QueueClaim, QueueDelivery, QueueFinish, QueueStep, QueueStepResult,
 };
 use baton_proto::v1 as pb;
+use baton_recipes_core::job_queue::policy::DEFAULT_ATTEMPTS;
+use baton_recipes_core::job_queue::step::RULES_LEVEL;
 use baton_recipes_core::job_queue::{Dir, Policy};
 use baton_recipes_core::priority::Priority;
 use baton_recipes_core::txn::{self, if_created};
-use baton_state_machine::State;
 use batond_replication::core::Committed;
 use batond_replication::core::proposal::INTERNAL_CALLER;
 use bytes::Bytes;
 
 use super::detached::Detached;
 use super::queue::{Queue, read_state};
+use super::step::rules;
 use crate::Coordinator;
 use crate::locks::wait_queue::{self, KeyRef};
 use crate::rpc::error::RpcError;
@@ -121,23 +123,36 @@ impl Queue {
         }
     }
 
-    /// Returns the first claim of `lease` with this fencing token.
+    /// Returns the first claim of `lease` with this fencing token. `attempts` is the worker's
+    /// limit, or 0 for that of the policy.
     pub(crate) fn claim_of(
         &self,
-        state: &State,
+        coordinator: &Coordinator,
         lease: i64,
         fencing_token: i64,
-    ) -> Option<QueueDelivery> {
-        let id = state.lease(lease)?.keys.iter().find_map(|key| {
+        attempts: u32,
+    ) -> Result<Option<QueueDelivery>, RpcError> {
+        let attempts = match attempts {
+            _ if rules(coordinator) < RULES_LEVEL => 0,
+            0 => self
+                .policy(coordinator)?
+                .attempts
+                .unwrap_or(DEFAULT_ATTEMPTS),
+            attempts => attempts,
+        };
+        let state = coordinator.core().stale_state();
+        let mut keys = state.lease(lease).into_iter().flat_map(|it| it.keys.iter());
+        let id = keys.find_map(|key| {
             let id = self.keys.id(Dir::Claim, key)?;
             (state.create_revision(key) == Some(fencing_token)).then_some(id)
-        })?;
-        Some(QueueDelivery {
+        });
+        Ok(id.map(|id| QueueDelivery {
             lease,
             waiter: 0,
             fencing_token,
             ids: vec![id.to_owned()],
-        })
+            attempts,
+        }))
     }
 
     /// Takes over the claims of a delivery that its lease still has. Resuming is not a new attempt.

@@ -77,6 +77,14 @@ impl Queue {
     ) -> Result<Vec<QueueFinish>, RpcError> {
         let items = jobs.iter().map(|job| 1 + job.follow_ups.len());
         core_thread::leave_to_visit(items.sum()).await;
+        let mut results = jobs.iter().flat_map(|job| &job.results);
+        let follow_ups = jobs.iter().flat_map(|job| &job.follow_ups);
+        let mut follow_ups = follow_ups.flat_map(|follow_up| &follow_up.job);
+        let fields = [
+            ("delete", results.any(|it| it.delete)),
+            ("allow_dead_parts", follow_ups.any(|it| it.allow_dead_parts)),
+        ];
+        coordinator.check_new_fields(fields).await?;
         let room = self.room(coordinator, caller);
         let parse = |job: pb::DoneJob| {
             if job.results.len() > coordinator.rpc.limits.max_txn_ops {
@@ -88,8 +96,8 @@ impl Queue {
                 fencing_token: job.fencing_token,
                 results: results.collect::<Result<_, _>>()?,
                 output: job.output.map(parse_output).transpose()?,
+                exceeds_capacity: !job.follow_ups.is_empty(),
                 follow_ups: self.parse_follow_ups(coordinator, job.follow_ups)?,
-                exceeds_capacity: job.exceed_capacity,
                 ..QueueFinish::default()
             };
             match { room }.take(&ack, 1) {
@@ -113,7 +121,11 @@ impl Queue {
             let (caller, rest) = (part(caller, number), &acks[finished..]);
             let len = fitting(self.room(coordinator, &caller), rest).max(1);
             let result = self.finish(coordinator, &caller, rest[..len].to_vec());
-            let result = match result.await {
+            let result = result.await;
+            if matches!(result, Err(RpcError::NoSpace)) {
+                Box::pin(self.postpone_refused(coordinator, &rest[..len], false)).await;
+            }
+            let result = match result {
                 Err(error) if all.revision > 0 => return Err(after_partial_effect(error)),
                 result => result?,
             };
@@ -262,7 +274,15 @@ fn parse_result(result: pb::JobResult) -> Result<QueueWrite, RpcError> {
     if result.key.is_empty() {
         return Err(RpcError::KeyNotProvided);
     }
+    if result.delete && result.content.is_some() {
+        let why = format!(
+            "result {:?} has both `delete` and a value: omit one of the two",
+            result.key
+        );
+        return Err(RpcError::InvalidQueueRequest(why.into()));
+    }
     Ok(QueueWrite {
+        is_delete: result.delete,
         key: result.key.into(),
         value: match result.content {
             Some(Content::Text(text)) => text.into(),

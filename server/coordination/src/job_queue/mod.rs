@@ -8,6 +8,7 @@ mod finish;
 pub(crate) mod handoff;
 mod idle;
 pub mod manage;
+mod no_space;
 mod parked;
 pub mod poll;
 mod push;

@@ -6,6 +6,7 @@ use std::pin::pin;
 use baton_proto::log::{Caller, QueuePush, QueueStep, QueueStepResult};
 use baton_proto::v1 as pb;
 use baton_recipes_core::job_queue::policy::FOLLOW_UPS_MAX;
+use baton_recipes_core::job_queue::step::RULES_LEVEL;
 use baton_recipes_core::job_queue::{Dir, InvalidJob, NewJob, Policy, stats, step};
 use baton_state_machine::Remembered;
 use batond_base::core_thread;
@@ -29,6 +30,14 @@ struct Note {
 /// One response per job of a part, or `None` if the queue was full.
 type Pushed = Option<Vec<pb::PushJobResponse>>;
 
+/// The capacity check of a step. The fields are those of [`QueueStep`].
+#[derive(Clone, Copy, Default)]
+struct Admission {
+    capacity: u64,
+    remaining: u64,
+    is_admitted: bool,
+}
+
 impl Queue {
     /// Pushes the job of a PushJob request.
     pub async fn push_one(
@@ -37,9 +46,14 @@ impl Queue {
         caller: &Caller,
         request: pb::PushJobRequest,
     ) -> Result<pb::PushJobResponse, RpcError> {
-        let capacity = request.capacity;
+        let fields = [("allow_dead_parts", request.allow_dead_parts)];
+        coordinator.check_new_fields(fields).await?;
+        let admission = Admission {
+            capacity: request.capacity,
+            ..Admission::default()
+        };
         let jobs = [NewJob::from_request(request, now(coordinator)).map_err(invalid)?];
-        let pushed = self.push(coordinator, caller, &jobs, capacity);
+        let pushed = self.push(coordinator, caller, &jobs, admission);
         Ok(pushed.await?.pop().unwrap_or_default())
     }
 
@@ -48,10 +62,24 @@ impl Queue {
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
-        jobs: Vec<pb::NewJob>,
-        capacity: u64,
+        request: pb::PushJobsRequest,
     ) -> Result<Vec<pb::PushJobResponse>, RpcError> {
+        let jobs = request.jobs;
         core_thread::leave_to_visit(jobs.len()).await;
+        let fields = [
+            ("remaining", request.remaining > 0),
+            ("admitted", request.admitted),
+            (
+                "allow_dead_parts",
+                jobs.iter().any(|it| it.allow_dead_parts),
+            ),
+        ];
+        coordinator.check_new_fields(fields).await?;
+        let admission = Admission {
+            capacity: request.capacity,
+            remaining: request.remaining,
+            is_admitted: request.admitted,
+        };
         let (room, now) = (self.room(coordinator, caller), now(coordinator));
         let jobs = jobs.into_iter().map(|job| {
             let job = NewJob::from_proto(job, now).map_err(invalid)?;
@@ -61,7 +89,7 @@ impl Queue {
             }
         });
         let jobs = jobs.collect::<Result<Vec<_>, _>>()?;
-        self.push(coordinator, caller, &jobs, capacity).await
+        self.push(coordinator, caller, &jobs, admission).await
     }
 
     /// Converts the follow-ups of one of this queue's jobs into one step for each run of jobs with the same queue.
@@ -97,23 +125,21 @@ impl Queue {
         Ok(steps)
     }
 
-    /// Pushes jobs in order, in as few steps as possible. A `capacity` of 0 means no limit.
+    /// Pushes jobs in order, in as few steps as possible.
     async fn push(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
         jobs: &[NewJob],
-        capacity: u64,
+        mut admission: Admission,
     ) -> Result<Vec<pb::PushJobResponse>, RpcError> {
         let mut pushed = Vec::with_capacity(jobs.len());
         let mut number = 0;
         while pushed.len() < jobs.len() {
             let (caller, rest) = (part(caller, number), &jobs[pushed.len()..]);
             let len = self.part_len(coordinator, &caller, rest);
-            // The first part checks the call's capacity for all.
-            let capacity = (number == 0).then_some(capacity);
             // Pinned here, so that the call has space for it only once.
-            let work = pin!(self.push_part(coordinator, &caller, rest, len, capacity));
+            let work = pin!(self.push_part(coordinator, &caller, rest, len, admission));
             let outcome = coordinator.deduplicate_with(&caller, |first| replay(first, rest), work);
             match outcome
                 .await
@@ -123,6 +149,11 @@ impl Queue {
                 Err(error) if number == 0 => return Err(error),
                 Err(error) => return Err(partly_pushed(error, pushed.len(), len, jobs.len())),
             }
+            // The first part has checked the room for all.
+            admission = Admission {
+                is_admitted: true,
+                ..Admission::default()
+            };
             number += 1;
         }
         Ok(pushed)
@@ -138,76 +169,74 @@ impl Queue {
         jobs.iter().take_while(fits).count().max(1)
     }
 
-    /// Pushes the first `len` of `jobs`, and hands jobs to this member's idle workers in the same step. `capacity` is set for
-    /// the first part.
+    /// Pushes the first `len` of `jobs`, and hands jobs to this member's idle workers in the same step.
     async fn push_part(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
         jobs: &[NewJob],
         len: usize,
-        capacity: Option<u64>,
+        admission: Admission,
     ) -> Result<Pushed, RpcError> {
-        if len < jobs.len()
-            && let Some(capacity) = capacity
-            && !self.has_room(coordinator, caller, jobs, capacity).await?
-        {
-            return Ok(None);
+        let mut step = self.empty_step(coordinator);
+        step.capacity = admission.capacity;
+        let mut later = 0;
+        if len < jobs.len() && !admission.is_admitted {
+            self.authorize(coordinator, caller)?;
+            Box::pin(coordinator.core().read_barrier()).await?;
+            let added = self.count_added(coordinator, jobs)?;
+            later = added.saturating_sub(self.count_added(coordinator, &jobs[..len])?);
+            if step.rules < RULES_LEVEL && !self.has_room(coordinator, added, step.capacity)? {
+                return Ok(None);
+            }
+        }
+        if step.rules >= RULES_LEVEL {
+            step.remaining = admission.remaining.saturating_add(later as u64);
+            step.is_admitted = admission.is_admitted;
         }
         let jobs = &jobs[..len];
-        let step = QueueStep {
-            push: jobs.iter().cloned().map(QueuePush::from).collect(),
-            capacity: capacity.unwrap_or_default(),
-            ..self.empty_step(coordinator)
-        };
+        step.push = jobs.iter().cloned().map(QueuePush::from).collect();
         let note = Note { len: len as u64 };
         let result = self.step_with_handoff(coordinator, caller, step, note);
         Ok(responses(jobs, &result.await?))
     }
 
-    /// Whether the queue has room for `jobs`, except those that will be skipped as duplicates. Not atomic with their push.
-    async fn has_room(
-        &self,
-        coordinator: &Coordinator,
-        caller: &Caller,
-        jobs: &[NewJob],
-        capacity: u64,
-    ) -> Result<bool, RpcError> {
-        self.authorize(coordinator, caller)?;
-        coordinator.core().read_barrier().await?;
-        let call = Policy {
-            capacity: Some(capacity).filter(|capacity| *capacity > 0),
-            ..Policy::default()
-        };
-        read_state(coordinator, |state, values| {
-            let policy = state.queue_policy(&self.keys, values).with_overrides(call);
-            let Some(capacity) = policy.capacity else {
-                return true;
-            };
-            let len = state.queue_len(&self.keys);
-            if stats::has_room(len, jobs.len(), capacity) {
-                return true;
-            }
-            // Must count the same jobs as `check_capacity` in the Rust library.
+    /// Counts the `jobs` that will not be skipped as duplicates. Not atomic with their push.
+    fn count_added(&self, coordinator: &Coordinator, jobs: &[NewJob]) -> Result<usize, RpcError> {
+        read_state(coordinator, |state, _| {
             let mut seen = BTreeSet::new();
             let added = jobs.iter().filter(|job| {
                 let Some(key) = &job.metadata.key else {
                     return true;
                 };
                 let holder = state.create_revision(&self.keys.key(Dir::Dedup, key));
-                (holder.is_none() || job.on_duplicate != pb::OnDuplicate::Skip)
-                    && seen.insert(key.clone())
+                (holder.is_none() || job.on_duplicate != pb::OnDuplicate::Skip) && seen.insert(key)
             });
-            let more = added.count();
-            more == 0 || stats::has_room(len, more, capacity)
+            added.count()
+        })
+    }
+
+    /// Whether the queue has room for `added` jobs. The previous rules check only a step's own jobs.
+    fn has_room(
+        &self,
+        coordinator: &Coordinator,
+        added: usize,
+        capacity: u64,
+    ) -> Result<bool, RpcError> {
+        let call = Policy {
+            capacity: Some(capacity).filter(|capacity| *capacity > 0),
+            ..Policy::default()
+        };
+        read_state(coordinator, |state, values| {
+            let policy = state.queue_policy(&self.keys, values).with_overrides(call);
+            let fits = |capacity| stats::has_room(state.queue_len(&self.keys), added, capacity);
+            added == 0 || policy.capacity.is_none_or(fits)
         })
     }
 }
 
 fn responses(jobs: &[NewJob], result: &QueueStepResult) -> Pushed {
-    let jobs = jobs
-        .iter()
-        .map(|job| (job.priority, job.metadata.relations.tags()));
+    let jobs = jobs.iter().map(|job| (job.priority, job.metadata.tags()));
     (!result.is_full).then(|| step::pushed(jobs, result))
 }
 

@@ -1,6 +1,7 @@
 //! The handle of a job queue: name validation, authorization and lookups in the member's state.
 
 use baton_proto::log::Caller;
+use baton_proto::v1 as pb;
 use baton_recipes_core::job_queue::{Dir, Keys, Policy};
 use baton_state_machine::{Access, ApplyError, KeyRange, State};
 use batond_storage::watch::HistoryView;
@@ -100,6 +101,15 @@ impl Queue {
     pub(crate) fn waiting(&self, coordinator: &Coordinator) -> usize {
         self.count(coordinator, Dir::Line)
     }
+}
+
+/// Returns the policy for a worker's response, if there is one. Unlimited attempts stay a large
+/// number, because workers of 0.1.5 replace a 0 with their default.
+pub(super) fn policy_for_worker(policy: Policy) -> Option<pb::QueuePolicy> {
+    (policy != Policy::default()).then(|| pb::QueuePolicy {
+        attempts: policy.attempts,
+        ..policy.into()
+    })
 }
 
 /// Reads keys and a few values under the state's lock, without a read barrier or authorization.

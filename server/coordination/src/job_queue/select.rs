@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
-use baton_recipes_core::job_queue::Policy;
 use baton_state_machine::State;
 use batond_base::core_thread;
 use rand::rngs::StdRng;
@@ -13,7 +12,7 @@ use rand::{RngExt, SeedableRng};
 use tokio::task::consume_budget;
 use tokio::time::{Instant, sleep_until};
 
-use super::queue::{Queue, now, random, read_state};
+use super::queue::{Queue, now, policy_for_worker, random, read_state};
 use super::selectors::Selector;
 use crate::Coordinator;
 use crate::rpc::error::RpcError;
@@ -55,7 +54,7 @@ pub async fn select(
     if let Some(queue) = chosen.map(|index| &queues[index]) {
         let policy = queue.policy(coordinator)?;
         response.queue = queue.keys.name().to_owned();
-        response.policy = (policy != Policy::default()).then(|| policy.into());
+        response.policy = policy_for_worker(policy);
     }
     Ok(response)
 }

@@ -229,7 +229,7 @@ impl Shared {
         let (keys, now) = (&self.queue.keys, now(coordinator));
         read_state(coordinator, |state, values| {
             let outlook = state.queue_outlook(keys, now, limit, values);
-            let available = state.next_jobs(keys, limit, values).into_iter();
+            let available = state.next_jobs(keys, now, limit, values).into_iter();
             let available = available.map(|job| Claimable::Available(job.id));
             let due = (0..).map(|position| Claimable::Due(outlook.next_due, position));
             let count = outlook.available.min(outlook.slots);

@@ -1,16 +1,14 @@
 //! Proposing a queue step: the Raft log entry that pushes or finishes jobs, and then claims jobs.
 
-use baton_proto::log::queue_finish::Action;
-use baton_proto::log::{Caller, QueueFinish, QueueStep};
-use baton_recipes_core::job_queue::step::{RULES_LEVEL, stored_bytes};
+use baton_proto::log::{Caller, QueueStep};
+use baton_recipes_core::job_queue::step::{PREVIOUS_RULES_LEVEL, RULES_LEVEL, stored_bytes};
 use baton_recipes_core::priority::Priority;
 use baton_state_machine::QueueStepOutcome;
 use batond_base::core_thread;
-use batond_replication::core::admission::pair_cost;
-use batond_replication::core::proposal::INTERNAL_CALLER;
+use batond_replication::core::admission::{NoSpace, pair_cost};
 use prost::Message;
 
-use super::queue::{Queue, now, random, read_state};
+use super::queue::{Queue, now, random};
 use crate::Coordinator;
 use crate::common::dedup::with_note;
 use crate::rpc::error::RpcError;
@@ -23,8 +21,6 @@ const NAME_BYTES_MAX: usize = 4 << 20;
 const ENTRY_OVERHEAD_BYTES: usize = 96;
 /// Upper bound on the size of an item's tag and length.
 const ITEM_OVERHEAD_BYTES: usize = 5;
-/// Time limit of a claim whose acknowledgement was refused by a full queue. It covers a failover.
-const BLOCKED_MS: u64 = 20_000;
 
 /// The room that is left in a step.
 #[derive(Clone, Copy)]
@@ -46,6 +42,14 @@ impl Room {
     }
 }
 
+/// Returns the newest rules of the planner that every member knows.
+pub(super) fn rules(coordinator: &Coordinator) -> u32 {
+    match coordinator.core().feature_level() {
+        RULES_LEVEL.. => RULES_LEVEL,
+        _ => PREVIOUS_RULES_LEVEL,
+    }
+}
+
 impl Queue {
     /// Returns a step without any part.
     pub(crate) fn empty_step(&self, coordinator: &Coordinator) -> QueueStep {
@@ -54,7 +58,7 @@ impl Queue {
             now: now(coordinator),
             seed: random(coordinator),
             has_job_options: true,
-            rules: RULES_LEVEL,
+            rules: rules(coordinator),
             ..QueueStep::default()
         }
     }
@@ -79,46 +83,30 @@ impl Queue {
     ) -> Result<QueueStepOutcome, RpcError> {
         let (priority, cost) = (Priority::of_step(&step), stored_bytes(&step, pair_cost(0)));
         let caller = with_note(caller, note);
-        let producers = step.finish.iter().filter(|it| !it.follow_ups.is_empty());
-        let producers: Vec<_> = producers
-            .map(|it| (it.id.clone(), it.fencing_token))
-            .collect();
-        let committed = coordinator.rpc.write_planned(&caller, step, priority, cost);
-        let outcome = match committed.await {
-            Err(error @ RpcError::FollowUpQueueFull(_)) => {
-                Box::pin(self.extend_blocked(coordinator, producers)).await;
-                return Err(error);
-            }
-            committed => committed?.response,
-        };
+        if let Err(NoSpace) = coordinator.rpc.admission.space_for(cost, priority).await {
+            Box::pin(space_for_acks(coordinator, &step, cost)).await?;
+        }
+        let committed = coordinator.rpc.write_planned(&caller, step, priority, 0);
+        let outcome = committed.await?.response;
         let bytes: usize = outcome.jobs.iter().map(Message::encoded_len).sum();
         if bytes as u64 > core_thread::BRIEF_BYTES {
             core_thread::leave().await;
         }
         Ok(outcome)
     }
+}
 
-    /// Extends the time limits of claims whose follow-ups wait for room, as their handlers have
-    /// succeeded. After an error, the worker's next retry tries again.
-    async fn extend_blocked(&self, coordinator: &Coordinator, claims: Vec<(String, i64)>) {
-        let mut step = self.empty_step(coordinator);
-        for (id, fencing_token) in claims {
-            let run = read_state(coordinator, |state, values| {
-                state.job_run(&self.keys, &id, fencing_token, values)
-            });
-            let deadline = run.ok().flatten().and_then(|run| run.deadline);
-            if deadline.is_some_and(|it| it < step.now + BLOCKED_MS / 2) {
-                step.finish.push(QueueFinish {
-                    id,
-                    fencing_token,
-                    action: Action::Extend.into(),
-                    retry_ms: Some(BLOCKED_MS),
-                    ..QueueFinish::default()
-                });
-            }
-        }
-        if !step.finish.is_empty() {
-            let _ = coordinator.core().propose(INTERNAL_CALLER, step).await;
-        }
+/// Admits a refused step after all, if its acknowledgements free more than they add.
+async fn space_for_acks(
+    coordinator: &Coordinator,
+    step: &QueueStep,
+    cost: u64,
+) -> Result<(), NoSpace> {
+    if step.finish.is_empty() {
+        return Err(NoSpace);
     }
+    let priority = coordinator.core().storage_priority(step);
+    // Fewer bytes can still be more keys, so a limit on memory must apply.
+    let priority = priority.max(Priority::Acquire);
+    coordinator.rpc.admission.space_for(cost, priority).await
 }

@@ -263,9 +263,9 @@ pub async fn extend_job(
         .await?;
     let delivery = QueueDelivery {
         lease: session.lease,
-        waiter: 0,
         fencing_token: request.fencing_token,
         ids: vec![request.id.clone()],
+        ..QueueDelivery::default()
     };
     let attached = queue.attach(coordinator, caller, &delivery).await?.response;
     // The lease is revoked once it has no keys, so a long timeout does not outlast the job.

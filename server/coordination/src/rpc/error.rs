@@ -138,8 +138,6 @@ pub enum RpcError {
     /// Other requests and responses fill this member's memory.
     MemoryBusy,
     QueueFull,
-    /// The queue with this name has no room for the follow-ups of an acknowledgement.
-    FollowUpQueueFull(Arc<str>),
     /// A later part of a PushJobs call failed, with this code and description.
     PartlyPushed(Code, Arc<str>),
     ShardGroupNotFound(Arc<str>),
@@ -193,6 +191,8 @@ pub enum RpcError {
     /// The state store failed during a backup.
     BackupFailed,
     MembersTooOld,
+    /// A member runs the previous release, which lacks the field with this name.
+    UpgradeUnfinished(&'static str),
     ClusterVersionUnknown,
     DowngradeNotEnabled,
     // Authentication and authorization.
@@ -534,7 +534,6 @@ impl RpcError {
                 ResourceExhausted,
                 "baton: the queue has no room: the push would exceed the capacity set in the queue's policy or in the request",
             ),
-            Self::FollowUpQueueFull(_) => (ResourceExhausted, "baton: the queue has no room"),
             Self::NotLeader => (FailedPrecondition, "etcdserver: not leader"),
             Self::NotForLearner => (
                 FailedPrecondition,
@@ -617,6 +616,10 @@ impl RpcError {
                 "baton: the cluster's feature level is too low for writes, because a member last \
                  ran a release before 0.1.5. Start every member on 0.1.5 or later, or remove those \
                  that are gone with `batonctl member remove`",
+            ),
+            Self::UpgradeUnfinished(_) => (
+                FailedPrecondition,
+                "baton: the cluster's feature level is too low",
             ),
             Self::ClusterVersionUnknown => (
                 FailedPrecondition,
@@ -819,11 +822,12 @@ impl RpcError {
             | Self::ReclaimNeedsSpace
             | Self::TooManyWatchers
             | Self::ResponseTooLarge => Reason::QuotaExceeded,
-            Self::QueueFull | Self::FollowUpQueueFull(_) => Reason::QueueFull,
+            Self::QueueFull => Reason::QueueFull,
             Self::RangeStreamSorted
             | Self::RangeStreamFiltered
             | Self::UnknownMethod
             | Self::MembersTooOld
+            | Self::UpgradeUnfinished(_)
             | Self::DowngradeNotEnabled => Reason::Unsupported,
             Self::SupersededByRetry => Reason::Superseded,
             Self::ResponseTooLong | Self::ResponseEvicted => Reason::AlreadyApplied,
@@ -874,9 +878,9 @@ impl From<RpcError> for Status {
                 code,
                 format!("{text}: {name:?} does not exist; create it with a shard count or names"),
             ),
-            RpcError::FollowUpQueueFull(queue) => Self::new(
+            RpcError::UpgradeUnfinished(field) => Self::new(
                 code,
-                format!("{text}: the follow-ups would exceed the capacity of queue {queue:?}"),
+                format!("{text} for `{field}`: upgrade every member, or omit the field"),
             ),
             RpcError::ShardNotFound(name) => {
                 Self::new(code, format!("{text}: the group has no shard {name:?}"))
@@ -1019,7 +1023,7 @@ impl From<ApplyError> for RpcError {
             ApplyError::GuardLocksOut => Self::GuardLocksOut,
             ApplyError::GuardNotFound => Self::GuardNotFound,
             ApplyError::InvalidPush(why) => Self::InvalidQueueRequest(why),
-            ApplyError::QueueFull(queue) => Self::FollowUpQueueFull(queue),
+            ApplyError::QueueFull(_) => Self::QueueFull,
             ApplyError::QuotaExceeded(why) => Self::QuotaExceeded(why),
             ApplyError::QuotaNotFound => Self::QuotaNotFound,
             ApplyError::TooManyQuotas => Self::TooManyQuotas,

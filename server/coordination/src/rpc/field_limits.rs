@@ -129,7 +129,11 @@ pub(super) fn set_queue_policy(request: &pb::SetQueuePolicyRequest) -> Checked {
 
 pub(super) fn set_schedule(request: &pb::SetScheduleRequest) -> Checked {
     match &request.schedule {
-        Some(schedule) => name("queue", &schedule.queue),
+        Some(schedule) => {
+            name("queue", &schedule.queue)?;
+            name("tenant", &schedule.tenant)?;
+            name("key", &schedule.key)
+        }
         None => Ok(()),
     }
 }
@@ -226,6 +230,9 @@ fn put_in(put: &PutRequest, is_move: bool) -> Checked {
         | Dir::OpenSet
         | Dir::DeadKey
         | Dir::Overfilled
+        | Dir::Held
+        | Dir::SetTotal
+        | Dir::BrokenSet
         | Dir::Successor => name("queue setting", &put.value)?,
         _ if is_move => return Ok(()),
         Dir::Job | Dir::Body | Dir::Done | Dir::Schedule => name("queue", queue)?,

@@ -202,11 +202,13 @@ pub(super) async fn describe(
         return Ok(None);
     }
     let progress = stored.progress.clone().unwrap_or_default();
+    let schedule = stored.spec.clone().unwrap_or_default().schedule;
     let mut info = pb::ScheduleInfo {
         schedule: Some(pb::Schedule {
             queue: keys.queue.name().to_owned(),
             name: keys.name.clone(),
-            ..stored.spec.clone().unwrap_or_default().schedule
+            missed: Some(schedule.missed().into()),
+            ..schedule
         }),
         last_run: last_run(core, keys, &progress, revision).await,
         skips: progress.skips(),
@@ -276,8 +278,8 @@ async fn last_run(
     })
 }
 
-/// Returns the results of all jobs, including the latest. A job that is being retried counts as failed, because it may be retried
-/// forever.
+/// Returns the results of all jobs, including the latest. A job that is being retried counts as failed, because its retries
+/// may take days.
 pub(super) async fn tally(core: &Core, keys: &Keys, progress: &Progress, revision: i64) -> Tally {
     let mut tally = progress.tally;
     if let Some(id) = &progress.job {

@@ -33,6 +33,12 @@ pub async fn set(
         .schedule
         .ok_or_else(|| invalid("the field \"schedule\" is required".to_owned()))?;
     let keys = Keys::new(&wanted.queue, &wanted.name).map_err(invalid)?;
+    let fields = [
+        ("tenant", !wanted.tenant.is_empty()),
+        ("key", !wanted.key.is_empty()),
+        ("attempts", wanted.attempts > 0),
+    ];
+    coordinator.check_new_fields(fields).await?;
     let barrier = core.read_barrier().await?;
     // The leader pushes without a caller, so the schedule's author must be allowed to push.
     authorize(barrier, caller, &keys)?;

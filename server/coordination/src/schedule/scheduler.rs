@@ -15,7 +15,6 @@ use batond_replication::core::admission::txn_cost;
 use batond_replication::core::proposal::INTERNAL_CALLER;
 use bytes::Bytes;
 use futures_util::future::join_all;
-use parking_lot::Mutex;
 use tokio::task::yield_now;
 use tokio::time::sleep;
 use tonic::Status;
@@ -41,7 +40,6 @@ pub(crate) async fn run(coordinator: Coordinator) {
         let scheduler = Scheduler {
             coordinator: &coordinator,
             log: &log,
-            room: Mutex::default(),
         };
         scheduler.lead()
     };
@@ -80,8 +78,6 @@ struct Scheduler<'a> {
     coordinator: &'a Coordinator,
     /// Keyed by the kind of problem, so that thousands of schedules with one cause log one line.
     log: &'a LogThrottle<&'static str>,
-    /// Free capacity of the queues that the current round pushes to, which its concurrent ticks share.
-    room: Mutex<BTreeMap<String, u64>>,
 }
 
 impl Scheduler<'_> {
@@ -100,7 +96,6 @@ impl Scheduler<'_> {
             let due: Vec<_> = std::iter::from_fn(|| agenda.pop_due(started))
                 .take(CONCURRENCY)
                 .collect();
-            self.room.lock().clear();
             let visits = join_all(due.iter().map(|(key, _)| self.visit(key))).await;
             for ((key, entry), visit) in due.into_iter().zip(visits) {
                 match visit {
@@ -220,27 +215,9 @@ impl Scheduler<'_> {
                 .commit(schedule.skip(tick, OVERLAP_REASON.to_owned()))
                 .await;
         }
-        self.reserve_room(keys)?;
         let random = self.coordinator.rpc.lease_ids.draw().unsigned_abs();
         let tally = tally(self.coordinator.core(), keys, &schedule.progress(), 0).await;
         self.commit(schedule.push(tick, random, tally)).await
-    }
-
-    fn reserve_room(&self, keys: &Keys) -> Result<(), String> {
-        let (core, name) = (self.coordinator.core(), keys.queue.name());
-        let view = core.history().view();
-        let state = core.stale_state();
-        let Some(capacity) = state.queue_policy(&keys.queue, &view).capacity else {
-            return Ok(());
-        };
-        let mut rooms = self.room.lock();
-        let room = rooms
-            .entry(name.to_owned())
-            .or_insert_with(|| capacity.saturating_sub(state.queue_len(&keys.queue)));
-        *room = room
-            .checked_sub(1)
-            .ok_or_else(|| format!("queue {name:?} is full (capacity: {capacity})"))?;
-        Ok(())
     }
 
     /// Returns whether the transaction's conditions held.

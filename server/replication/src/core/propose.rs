@@ -10,7 +10,7 @@ use baton_proto::peer::{ProposeRequest, Purpose, SettleRequest, SettleResponse, 
 use baton_state_machine::ApplyError;
 use batond_base::chaos::{Point, reach};
 use batond_base::core_thread;
-use batond_base::feature_level::{self, FLOOR};
+use batond_base::feature_level::{self, FLOOR, LEVEL};
 use batond_storage::apply::pending_proposals::Outcome;
 use batond_storage::flusher::QUEUE_BYTES_MAX;
 use bytes::Bytes;
@@ -119,6 +119,8 @@ impl Core {
             let id = proposer.id();
             let shared_cost = self.shared_cost(&op);
             let level = match self.feature_level() {
+                LEVEL.. if is_above_floor(&op) => LEVEL,
+                _ if is_above_floor(&op) => return Err(ProposeError::MembersTooOld),
                 // Not higher, so that a member of the previous release can still start or join.
                 FLOOR.. => FLOOR,
                 level if works_below_floor(&op, caller) => level,
@@ -393,6 +395,11 @@ impl Core {
     pub(crate) async fn propose_backpressure(&self) {
         self.shared.flusher.room(QUEUE_BYTES_MAX).await;
     }
+}
+
+/// Whether the previous release would apply `op` differently, or not at all.
+fn is_above_floor(op: &Op) -> bool {
+    matches!(op, Op::QueueStep(step) if step.rules > FLOOR)
 }
 
 /// Whether `op` may be proposed below the floor, because every release applies it. An operator must

@@ -5,8 +5,10 @@
 //! between members. Writes therefore pay nothing for the reserve until the alarm is raised.
 
 use baton_proto::etcdserverpb::AlarmType;
-use baton_proto::log::Command;
 use baton_proto::log::command::Op;
+use baton_proto::log::{Command, QueueStep};
+use baton_recipes_core::job_queue::step::stored_bytes;
+use baton_recipes_core::job_queue::{Dir, Keys};
 use baton_recipes_core::priority::Priority;
 use baton_recipes_core::rate_limiter;
 use baton_state_machine::State;
@@ -15,6 +17,7 @@ use metrics::counter;
 use prost::Message;
 
 use super::Core;
+use super::admission::pair_cost;
 
 /// Minimum size of the reserve, unless that exceeds half of the quota. It holds a few seconds of history from busy workers.
 const RESERVE_BYTES_MIN: u64 = 16 << 20;
@@ -45,13 +48,36 @@ impl Core {
         (members, !others.is_empty())
     }
 
+    /// Returns the priority of a step in a full store. The follow-ups and results of an
+    /// acknowledgement do not count if its job is larger, so that a pipeline can be drained.
+    pub fn storage_priority(&self, step: &QueueStep) -> Priority {
+        let Ok(keys) = Keys::new(&step.queue) else {
+            return Priority::Bulk;
+        };
+        let mut net = step.clone();
+        for ack in &mut net.finish {
+            let payload_len = |dir| self.stale_state().value_len(&keys.key(dir, &ack.id));
+            let freed = pair_cost(payload_len(Dir::Job) + payload_len(Dir::Body));
+            let alone = QueueStep {
+                queue: step.queue.clone(),
+                finish: vec![ack.clone()],
+                ..QueueStep::default()
+            };
+            if stored_bytes(&alone, pair_cost(0)) <= freed {
+                ack.follow_ups.clear();
+                ack.results.clear();
+            }
+        }
+        Priority::of_step(&net)
+    }
+
     /// Lets a command that was refused for lack of space use the reserve. Returns `None` if the refusal stands.
     pub(super) fn with_reserve(&self, command: &Bytes) -> Option<Bytes> {
         let mut command = Command::decode(command.clone()).ok()?;
         let priority = match command.op.as_ref()? {
             Op::Put(put) => Priority::of_put(put),
             Op::Txn(txn) => Priority::of_txn(txn),
-            Op::QueueStep(step) => Priority::of_step(step),
+            Op::QueueStep(step) => self.storage_priority(step),
             Op::LeaseGrant(_) | Op::GrantLease(_) => Priority::Acquire,
             Op::OpenSession(_) | Op::AcquireHold(_) => Priority::Acquire,
             Op::ReleaseHold(_) => Priority::Release,

@@ -252,11 +252,16 @@ fn may_step(
         may_step(permissions, leases, index, follow_up)?;
     }
     for result in step.finish.iter().flat_map(|finish| &finish.results) {
-        let put = PutRequest {
-            key: result.key.clone(),
-            ..PutRequest::default()
+        let write = match result.is_delete {
+            true => txn::delete(&result.key),
+            false => txn::put(&result.key, Bytes::new(), 0),
         };
-        may_put(permissions, leases, &put)?;
+        may_run(
+            permissions,
+            leases,
+            index,
+            &txn::when(Vec::new(), vec![write]),
+        )?;
     }
     own.try_for_each(|claim| leases(claim.lease))
 }

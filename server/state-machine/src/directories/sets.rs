@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::include;
 use crate::visits::Counted;
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -11,23 +12,41 @@ pub(crate) struct Set {
     pub dead: u64,
     /// IDs of the jobs that wait.
     pub waiting: BTreeSet<String>,
+    /// IDs of the waiting jobs that allow dead parts.
+    pub tolerant: BTreeSet<String>,
+    /// Whether the set has a key in `config/set/`.
+    pub is_open: bool,
+    /// Whether the set has a key in `config/total/`.
+    pub has_total: bool,
+    /// Whether the set has a key in `config/broken/`.
+    pub is_broken: bool,
 }
 
+/// The collections of tags list the sets for which a step has work.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Sets {
     by_tag: BTreeMap<u64, Set>,
     /// The sets that have a waiting job, but no part.
     finished: BTreeSet<u64>,
+    /// The sets that have only dead parts, and a waiting job that allows that.
+    died: BTreeSet<u64>,
+    /// The broken sets that have a waiting job.
+    broken: BTreeSet<u64>,
+    /// The sets whose total or mark of breakage is obsolete.
+    ended: BTreeSet<u64>,
 }
 
 impl Sets {
     pub(super) fn update(&mut self, tag: u64, change: impl FnOnce(&mut Set)) {
         let set = self.by_tag.entry(tag).or_default();
         change(set);
-        match set.parts == 0 && !set.waiting.is_empty() {
-            true => self.finished.insert(tag),
-            false => self.finished.remove(&tag),
-        };
+        let (is_awaited, is_idle) = (!set.waiting.is_empty(), set.parts == set.dead);
+        let has_died = is_idle && set.dead > 0 && !set.tolerant.is_empty();
+        let has_ended = is_idle && !is_awaited && !set.is_open && (set.has_total || set.is_broken);
+        include(&mut self.finished, tag, is_awaited && set.parts == 0);
+        include(&mut self.died, tag, has_died);
+        include(&mut self.broken, tag, is_awaited && set.is_broken);
+        include(&mut self.ended, tag, has_ended);
         if *set == Set::default() {
             self.by_tag.remove(&tag);
         }
@@ -50,10 +69,29 @@ impl Sets {
 
     /// Returns the IDs of the jobs that wait for a finished set.
     pub fn unblocked(&self) -> impl Iterator<Item = &str> {
-        let ids = self
-            .finished
-            .iter()
-            .flat_map(|tag| &self.by_tag[tag].waiting);
+        self.ids(&self.finished, |set| &set.waiting)
+    }
+
+    /// Returns the IDs of the jobs that wait for a set with only dead parts, and allow that.
+    pub fn unblocked_by_deaths(&self) -> impl Iterator<Item = &str> {
+        self.ids(&self.died, |set| &set.tolerant)
+    }
+
+    /// Returns the IDs of the jobs that wait for a broken set.
+    pub fn stranded(&self) -> impl Iterator<Item = &str> {
+        self.ids(&self.broken, |set| &set.waiting)
+    }
+
+    pub fn ended(&self) -> impl Iterator<Item = u64> {
+        self.ended.iter().copied()
+    }
+
+    fn ids<'a>(
+        &'a self,
+        tags: &'a BTreeSet<u64>,
+        jobs: fn(&Set) -> &BTreeSet<String>,
+    ) -> impl Iterator<Item = &'a str> {
+        let ids = tags.iter().flat_map(move |tag| jobs(&self.by_tag[tag]));
         ids.map(String::as_str)
     }
 }

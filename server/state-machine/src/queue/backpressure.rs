@@ -1,68 +1,414 @@
-//! Writes the keys with which an overfilled queue holds back its sources. The rule is in
-//! `baton_recipes_core::job_queue::step::backpressure`.
+//! Backpressure slows the tenant that fills a queue, and never refuses finished work.
 //!
-//! The keys are written without checks: a worker of the target may have no permission for the
-//! source, and a quota must not keep a pipeline from draining.
+//! Follow-ups that leave their *target* full put a [`Hold`] on the tenant of their job in its
+//! *source* queue. The hold is *active* while the target is full and has available follow-ups of the
+//! waiting tenant. That follows from the state, and the key is deleted only to wake idle workers.
+//!
+//! The target's handlers may wait for a job of the source, so a held tenant gets a *turn* of one
+//! claim whenever the target has been busy without progress for [`TURN_MS`]. A target that is itself
+//! held counts as busy, and as making progress, if the queues that it waits for do. A source does
+//! not wait for a target that waits for the source, directly or through other queues.
+//!
+//! **Every member runs this code when it applies an entry**, like the planner. The keys are written
+//! without checks: a worker of the target may have no permission for the source, and no limit
+//! must keep a pipeline from draining.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use baton_proto::etcdserverpb::RequestOp;
-use baton_recipes_core::job_queue::step::{Plan, held_back_by};
-use baton_recipes_core::job_queue::{Dir, Keys};
+use baton_proto::log::queue_finish::Action;
+use baton_proto::log::{QueueFinish, QueueFinished, QueuePush, QueueStep};
+use baton_recipes_core::job_queue::step::{PROMOTE_MAX, Plan};
+use baton_recipes_core::job_queue::{Dir, Keys, Tags};
 use baton_recipes_core::txn::{delete, put};
 use bytes::Bytes;
 
 use crate::applied::Changes;
-use crate::{Archive, State};
+use crate::directories::{FollowUps, Hold, Holds};
+use crate::prefixes::prefixes_of;
+use crate::{Archive, KeyRange, State};
+
+/// Time between the turns of a held tenant.
+const TURN_MS: u64 = 5000;
+
+/// The value of a hold whose turn has been passed on. Progress in the target does not revoke it.
+const PASSED: u64 = 0;
+
+/// The follow-ups that one acknowledgement has pushed to one queue.
+pub(super) struct Feed<'a> {
+    /// ID of the acknowledged job.
+    pub job: &'a str,
+    pub step: &'a QueueStep,
+    pub plan: Plan,
+}
+
+impl Feed<'_> {
+    /// Returns the follow-ups that were not skipped as duplicates.
+    pub fn added(&self) -> impl Iterator<Item = &QueuePush> {
+        let mut duplicates = self.plan.result.duplicates.iter().peekable();
+        let jobs = self.step.push.iter().enumerate();
+        jobs.filter(move |(index, _)| {
+            duplicates
+                .next_if(|it| it.index as usize == *index)
+                .is_none()
+        })
+        .map(|(_, job)| job)
+    }
+}
+
+fn is_immediate(job: &QueuePush) -> bool {
+    job.due == 0 && job.after.is_empty()
+}
+
+fn tenants_of_follow_ups<'a>(ids: impl Iterator<Item = &'a String>) -> BTreeSet<u64> {
+    let tags = ids.map(Tags::of).filter(|it| it.is_follow_up);
+    tags.map(|it| it.tenant).collect()
+}
+
+/// A full queue that a source waits for.
+struct Target<'a> {
+    name: &'a str,
+    holds: &'a BTreeSet<Hold>,
+    follow_ups: &'a FollowUps,
+    is_busy: bool,
+}
+
+/// The backpressure on one source at one time.
+pub(super) struct Pressure<'a> {
+    state: &'a State,
+    archive: &'a dyn Archive,
+    source: &'a Keys,
+    now: u64,
+    targets: Vec<Target<'a>>,
+}
+
+impl<'a> Pressure<'a> {
+    /// Returns `None` if the source waits for no queue.
+    pub fn on(
+        state: &'a State,
+        source: &'a Keys,
+        now: u64,
+        archive: &'a dyn Archive,
+    ) -> Option<Self> {
+        let full = |queue| {
+            let targets = state.backpressure().of_source(queue);
+            targets.filter(move |(target, _)| state.is_full(target, archive))
+        };
+        let next = |queue| full(queue).map(|(target, _)| target);
+        let has_claims = |queue: &str| {
+            let claims = Keys::new(queue).map(|keys| KeyRange::in_queue(&keys, Dir::Claim));
+            claims.is_ok_and(|claims| state.index.count(&claims) > 0)
+        };
+        let targets = full(source.name())
+            .filter(|(target, _)| !leads_to(target, |it| it == source.name(), next))
+            .map(|(name, holds)| Target {
+                name,
+                holds,
+                follow_ups: state.follow_ups(name),
+                is_busy: leads_to(name, has_claims, next),
+            });
+        let targets: Vec<_> = targets.collect();
+        (!targets.is_empty()).then_some(Self {
+            state,
+            archive,
+            source,
+            now,
+            targets,
+        })
+    }
+
+    /// Returns the first queue that holds back some tenant.
+    pub fn target(&self) -> Option<&'a str> {
+        let holds_back = |target: &&Target<'_>| {
+            target
+                .holds
+                .iter()
+                .any(|it| target.follow_ups.available(it.waiting) > 0)
+        };
+        self.targets.iter().find(holds_back).map(|it| it.name)
+    }
+
+    /// Returns the number of claims that a tenant may get.
+    pub fn allowance(&self, tenant: u64) -> usize {
+        let mut holds = self.active(tenant).peekable();
+        if holds.peek().is_none() {
+            return usize::MAX;
+        }
+        // One target is enough: its handlers may occupy the workers of the others.
+        usize::from(holds.any(|(target, hold)| {
+            let key = || hold.key(self.source, target.name);
+            target.is_busy && self.state.next_turn(&key(), self.archive) <= self.now
+        }))
+    }
+
+    fn active(&self, tenant: u64) -> impl Iterator<Item = (&Target<'a>, Hold)> {
+        self.targets.iter().flat_map(move |target| {
+            let bound = |waiting| Hold { tenant, waiting };
+            let holds = target.holds.range(bound(0)..=bound(u64::MAX));
+            let active = holds.filter(|it| target.follow_ups.available(it.waiting) > 0);
+            active.map(move |hold| (target, *hold))
+        })
+    }
+
+    /// Returns the keys of a tenant's active holds.
+    fn keys(&self, tenant: u64) -> impl Iterator<Item = Bytes> {
+        self.active(tenant)
+            .map(|(target, hold)| hold.key(self.source, target.name))
+    }
+
+    /// Whether an acknowledgement adds to a queue that holds back its tenant.
+    fn is_fed_by(&self, finish: &QueueFinish) -> bool {
+        let mut steps = finish
+            .follow_ups
+            .iter()
+            .filter(|it| it.push.iter().any(is_immediate));
+        let tenant = Tags::of(&finish.id).tenant;
+        steps.any(|step| {
+            self.active(tenant)
+                .any(|(target, _)| target.name == step.queue)
+        })
+    }
+}
+
+/// Whether a path leads from the queue `from` to a queue that `is_wanted`.
+pub(super) fn leads_to<'a, I: Iterator<Item = &'a str>>(
+    from: &'a str,
+    is_wanted: impl Fn(&str) -> bool,
+    targets: impl Fn(&'a str) -> I,
+) -> bool {
+    let (mut seen, mut unvisited) = (BTreeSet::from([from]), vec![from]);
+    while let Some(queue) = unvisited.pop() {
+        if is_wanted(queue) {
+            return true;
+        }
+        unvisited.extend(targets(queue).filter(|it| seen.insert(it)));
+    }
+    false
+}
+
+/// The new time of the next turn for each key, or `None` to delete the key.
+type Turns = BTreeMap<Bytes, Option<u64>>;
 
 impl State {
-    /// Returns the queue for which a queue withholds its jobs, if any.
-    pub fn held_back_by(&self, keys: &Keys, archive: &dyn Archive) -> Option<String> {
-        held_back_by(&self.queue_view(keys, archive), keys.name()).map(str::to_owned)
+    pub(super) fn backpressure(&self) -> &Holds {
+        &self.index.directories().queues.holds
     }
 
-    pub(super) fn is_over_capacity(&self, keys: &Keys, archive: &dyn Archive) -> bool {
-        let capacity = self.queue_policy(keys, archive).capacity;
-        capacity.is_some_and(|capacity| self.queue_len(keys) > capacity)
+    fn follow_ups(&self, queue: &str) -> &FollowUps {
+        &self.index.directories().queues.named(queue).follow_ups
     }
 
-    /// Records which `targets` the follow-ups of `source` have overfilled.
-    pub(super) fn note_overfilled<'a>(
+    /// Whether a queue has more follow-ups than its capacity, or exceeds a quota.
+    fn is_full(&self, queue: &str, archive: &dyn Archive) -> bool {
+        let Ok(keys) = Keys::new(queue) else {
+            return false;
+        };
+        let exceeds = |used, limit: Option<u64>| limit.is_some_and(|limit| used > limit);
+        let mut quotas = prefixes_of(&self.quotas.by_prefix, keys.root().as_bytes());
+        exceeds(
+            self.follow_ups(queue).backlog(),
+            self.queue_policy(&keys, archive).capacity,
+        ) || quotas.any(|(_, it)| {
+            exceeds(it.usage.keys, it.limits.max_keys)
+                || exceeds(it.usage.bytes, it.limits.max_bytes)
+        })
+    }
+
+    fn next_turn(&self, key: &[u8], archive: &dyn Archive) -> u64 {
+        let parse = || {
+            str::from_utf8(&self.stored_value(key, archive)?)
+                .ok()?
+                .parse()
+                .ok()
+        };
+        parse().unwrap_or(PASSED)
+    }
+
+    /// Returns keys of a source's holds that are not active. The target's steps delete most of
+    /// them, but a purge, a new policy or a new quota does not. Visits every hold of the source.
+    pub(super) fn lifted_holds(&self, source: &Keys, archive: &dyn Archive) -> Vec<Bytes> {
+        let lifted = self
+            .backpressure()
+            .of_source(source.name())
+            .flat_map(|(target, holds)| {
+                let (is_full, follow_ups) =
+                    (self.is_full(target, archive), self.follow_ups(target));
+                let lifted = holds
+                    .iter()
+                    .filter(move |it| !is_full || follow_ups.available(it.waiting) == 0);
+                lifted.map(move |hold| hold.key(source, target))
+            });
+        // The jobs that earlier rules have pushed do not count as follow-ups.
+        let earlier = self
+            .index
+            .directories()
+            .queues
+            .get(source)
+            .overfilled
+            .iter();
+        let earlier = earlier.map(|target| source.key(Dir::Overfilled, target));
+        lifted.chain(earlier).take(PROMOTE_MAX).collect()
+    }
+
+    /// Holds back the tenants whose follow-ups have left another queue full.
+    pub(super) fn hold_back(
         &mut self,
         source: &Keys,
-        targets: impl Iterator<Item = &'a Keys>,
+        now: u64,
+        feeds: &[Feed<'_>],
         archive: &dyn Archive,
         changes: &mut Changes,
     ) {
-        let targets =
-            targets.filter(|it| it.name() != source.name() && self.is_over_capacity(it, archive));
-        let keys = targets.map(|target| source.key(Dir::Overfilled, target.name()));
-        let ops = keys
-            .filter(|key| !self.exists(key))
-            .map(|key| put(&key, Bytes::new(), 0));
-        self.write_ops(ops.collect(), archive, changes);
+        let (mut is_full, mut turns) = (BTreeMap::new(), Turns::new());
+        for feed in feeds.iter().filter(|it| it.step.queue != source.name()) {
+            let target = feed.step.queue.as_str();
+            if !*is_full
+                .entry(target)
+                .or_insert_with(|| self.is_full(target, archive))
+            {
+                continue;
+            }
+            let tenant = Tags::of(feed.job).tenant;
+            let waiting =
+                feed.added()
+                    .filter(|it| is_immediate(it))
+                    .map(|job| match &*job.tenant {
+                        "" => tenant,
+                        name => Tags::hash(name),
+                    });
+            // The follow-ups may name several tenants. The one with the most drains last.
+            let waiting = waiting
+                .map(|tag| (self.follow_ups(target).available(tag), tag))
+                .max();
+            if let Some((1.., waiting)) = waiting {
+                let key = Hold { tenant, waiting }.key(source, target);
+                if !self.exists(&key) {
+                    turns.insert(key, Some(now.saturating_add(TURN_MS)));
+                }
+            }
+        }
+        self.write_turns(turns, archive, changes);
     }
 
-    /// Deletes the keys of a target that has room again, which wakes the sources' idle workers.
-    pub(super) fn relieve_sources(
+    /// Updates the holds after the `finish` of a step has committed with these outcomes.
+    pub(super) fn note_finished(
+        &mut self,
+        keys: &Keys,
+        step: &QueueStep,
+        outcomes: &[QueueFinished],
+        archive: &dyn Archive,
+        changes: &mut Changes,
+    ) {
+        let ended = step
+            .finish
+            .iter()
+            .zip(outcomes)
+            .filter(|(finish, outcome)| {
+                !outcome.is_lost
+                    && !matches!(
+                        finish.action(),
+                        Action::Start | Action::Progress | Action::Extend
+                    )
+            });
+        let (ended, mut turns) = (ended.map(|(finish, _)| finish), Turns::new());
+        let pressure = Pressure::on(self, keys, step.now, archive);
+        // As a source: a job that adds nothing passes its place to one other job.
+        if let Some(pressure) = &pressure {
+            let harmless = ended.clone().filter(|it| !pressure.is_fed_by(it));
+            let holds = harmless.flat_map(|it| pressure.keys(Tags::of(&it.id).tenant));
+            let holds = holds.filter(|key| self.next_turn(key, archive) != PASSED);
+            turns.extend(holds.map(|key| (key, Some(PASSED))));
+        }
+        // As a target: progress postpones the turns upstream, with a write every half period.
+        let is_held = |tenant| pressure.iter().any(|it| it.active(tenant).next().is_some());
+        let acknowledged = ended.filter(|it| it.action() == Action::Acknowledge);
+        let tenants = tenants_of_follow_ups(acknowledged.map(|it| &it.id));
+        let tenants = tenants.into_iter().filter(|it| !is_held(*it));
+        let mut unvisited: Vec<_> = tenants.map(|it| (keys.name(), it)).collect();
+        let mut seen = BTreeSet::from_iter(unvisited.clone());
+        let soon = PASSED + 1..step.now.saturating_add(TURN_MS / 2);
+        while let Some((target, waiting)) = unvisited.pop() {
+            for (source, hold, key) in self.holds_waiting_for(target, waiting) {
+                if soon.contains(&self.next_turn(&key, archive)) {
+                    turns
+                        .entry(key)
+                        .or_insert(Some(step.now.saturating_add(TURN_MS)));
+                }
+                unvisited.extend(Some((source, hold.tenant)).filter(|it| seen.insert(*it)));
+            }
+        }
+        self.write_turns(turns, archive, changes);
+    }
+
+    /// Updates the holds after the jobs `ids` have been claimed.
+    pub(super) fn note_claimed(
+        &mut self,
+        keys: &Keys,
+        now: u64,
+        ids: &[String],
+        archive: &dyn Archive,
+        changes: &mut Changes,
+    ) {
+        let mut turns = Turns::new();
+        // As a source: a held tenant has used its turn.
+        if let Some(pressure) = Pressure::on(self, keys, now, archive) {
+            let holds = ids.iter().flat_map(|id| pressure.keys(Tags::of(id).tenant));
+            turns.extend(holds.map(|key| (key, Some(now.saturating_add(TURN_MS)))));
+        }
+        // As a target: a tenant may have no available follow-up left.
+        for tenant in tenants_of_follow_ups(ids.iter()) {
+            if self.follow_ups(keys.name()).available(tenant) == 0 {
+                let holds = self.holds_waiting_for(keys.name(), tenant);
+                turns.extend(holds.map(|(.., key)| (key, None)));
+            }
+        }
+        self.write_turns(turns, archive, changes);
+    }
+
+    /// Deletes holds of a target that is no longer full.
+    pub(super) fn lift_holds(
         &mut self,
         target: &Keys,
         archive: &dyn Archive,
         changes: &mut Changes,
     ) {
-        let mut sources = self
-            .index
-            .directories()
-            .queues
-            .sources_of(target.name())
-            .peekable();
-        if sources.peek().is_none() || self.is_over_capacity(target, archive) {
-            return;
+        let holds = || self.backpressure().of_target(target.name(), 0);
+        if holds().next().is_some() && !self.is_full(target.name(), archive) {
+            let keys = holds().filter_map(|(source, hold)| {
+                Some(hold.key(&Keys::new(source).ok()?, target.name()))
+            });
+            let turns = keys.take(PROMOTE_MAX).map(|key| (key, None)).collect();
+            self.write_turns(turns, archive, changes);
         }
-        let sources = sources.filter_map(|name| Keys::new(str::from_utf8(name).ok()?).ok());
-        let ops = sources.map(|source| delete(&source.key(Dir::Overfilled, target.name())));
+    }
+
+    /// Returns the source and the key of the holds that wait for a tenant's follow-ups in `target`.
+    fn holds_waiting_for<'a>(
+        &'a self,
+        target: &'a str,
+        tenant: u64,
+    ) -> impl Iterator<Item = (&'a str, Hold, Bytes)> {
+        let holds = self.backpressure().of_target(target, tenant);
+        let holds = holds.take_while(move |(_, hold)| hold.waiting == tenant);
+        holds.take(PROMOTE_MAX).filter_map(move |(source, hold)| {
+            Some((source, hold, hold.key(&Keys::new(source).ok()?, target)))
+        })
+    }
+
+    fn write_turns(&mut self, turns: Turns, archive: &dyn Archive, changes: &mut Changes) {
+        let ops = turns.into_iter().map(|(key, turn)| match turn {
+            Some(time) => put(&key, time.to_string().into(), 0),
+            None => delete(&key),
+        });
         self.write_ops(ops.collect(), archive, changes);
     }
 
-    fn write_ops(&mut self, ops: Vec<RequestOp>, archive: &dyn Archive, changes: &mut Changes) {
+    pub(super) fn write_ops(
+        &mut self,
+        ops: Vec<RequestOp>,
+        archive: &dyn Archive,
+        changes: &mut Changes,
+    ) {
         if !ops.is_empty() {
             let mut plan = Plan::default();
             plan.txn.success = ops;

@@ -7,9 +7,12 @@ use std::collections::BTreeMap;
 
 use baton_proto::log::{Caller, QueueStep};
 use baton_recipes_core::job_queue::Keys;
-use baton_recipes_core::job_queue::step::{Plan, Planner, View, follow_ups, len, overdue_records};
+use baton_recipes_core::job_queue::step::{
+    Origin, Plan, Planner, View, follow_ups, len, overdue_records,
+};
 use baton_recipes_core::txn::when;
 
+use super::backpressure::Feed;
 use super::staged::Staged;
 use super::{Executor, check_refusal, report};
 use crate::applied::Changes;
@@ -26,48 +29,63 @@ impl State {
         archive: &dyn Archive,
         changes: &mut Changes,
     ) -> Result<(), ApplyError> {
-        let pushes = self.plan_follow_ups::<R>(step, plan, archive)?;
-        let plans = std::iter::once(&*plan).chain(pushes.iter().map(|(_, push)| push));
+        let mut feeds = self.plan_follow_ups::<R>(step, plan, archive)?;
+        let plans = std::iter::once(&*plan).chain(feeds.iter().map(|it| &it.plan));
         let ops = plans.flat_map(|plan| &plan.txn.success);
-        self.check_plan(caller, &when(Vec::new(), ops.cloned().collect()), archive)?;
-        self.write_unchecked(plan, archive, changes);
-        let mut targets = BTreeMap::new();
-        for (follow_up, mut push) in pushes {
-            self.write_unchecked(&push, archive, changes);
-            if R::HAS_PIPELINES && push.result.duplicates.len() < follow_up.push.len() {
-                targets
-                    .entry(&follow_up.queue)
-                    .or_insert_with(|| keys_of(follow_up));
-            }
-            report(follow_up, &mut push, changes);
+        let whole = when(Vec::new(), ops.cloned().collect());
+        let branches = self.admit_plan(caller, &whole, archive)?;
+        if !R::HAS_OUTCOMES {
+            self.check_txn_quotas(&whole, &branches)?;
+        } else if step.finish.iter().any(|it| !it.results.is_empty()) {
+            // A quota holds back the source of follow-ups instead, but nothing would limit results.
+            self.check_txn_quotas(&plan.txn, &Branches::decide(self, &plan.txn, archive))?;
         }
-        self.note_overfilled(&keys_of(step), targets.values(), archive, changes);
+        self.write_unchecked(plan, archive, changes);
+        for feed in &mut feeds {
+            self.write_unchecked(&feed.plan, archive, changes);
+            report(feed.step, &mut feed.plan, changes);
+        }
+        if R::HAS_PIPELINES {
+            R::hold_back(self, &keys_of(step), step.now, &feeds, archive, changes);
+        }
         self.write_records::<R>(step, plan, archive, changes);
         Ok(())
     }
 
-    /// Plans the follow-ups of `plan` and adds them to its completions. Fails if they exceed the capacity of
-    /// a queue without permission to.
+    /// Plans the follow-ups of `plan` and adds them to its completions. Under earlier rules, fails if
+    /// they exceed the capacity of a queue without permission to.
     fn plan_follow_ups<'a, R: Executor>(
         &self,
         step: &'a QueueStep,
         plan: &mut Plan,
         archive: &dyn Archive,
-    ) -> Result<Vec<(&'a QueueStep, Plan)>, ApplyError> {
+    ) -> Result<Vec<Feed<'a>>, ApplyError> {
         if follow_ups(step).next().is_none() {
             return Ok(Vec::new());
         }
         let (mut staged, mut pushes, mut limited) =
             (Staged::default(), Vec::new(), BTreeMap::new());
         staged.add(self, &mut plan.txn.success);
+        let keyed = plan
+            .completions
+            .iter()
+            .filter_map(|it| Some((it.key.clone()?, step.finish[it.index].id.clone())));
+        let acknowledged: Vec<_> = keyed.collect();
         for completion in &mut plan.completions {
             let mut added = BTreeMap::new();
             let finish = &step.finish[completion.index];
-            let is_limited = !(R::HAS_PIPELINES && finish.exceeds_capacity);
+            let is_limited = !(R::HAS_OUTCOMES || R::HAS_PIPELINES && finish.exceeds_capacity);
             for follow_up in &finish.follow_ups {
                 let with_tenant = completion.with_tenant(follow_up);
-                let planner =
-                    Planner::<R>::for_follow_ups(&with_tenant).expect("validated with its step");
+                let origin = match follow_up.queue == step.queue {
+                    true => Origin {
+                        key: completion.key.as_deref(),
+                        acknowledged: &acknowledged,
+                    },
+                    false => Origin::default(),
+                };
+                let planner = Planner::<R>::for_follow_ups(&with_tenant, origin)
+                    .expect("validated with its step");
                 let view = self.queue_view(planner.keys(), archive).after(&staged);
                 let capacity = view.policy().capacity.filter(|_| is_limited);
                 if R::HAS_PIPELINES && follow_up.queue != step.queue {
@@ -86,7 +104,11 @@ impl State {
                 }
                 staged.add(self, &mut push.txn.success);
                 completion.add_follow_ups(&with_tenant, &push.result);
-                pushes.push((follow_up, push));
+                pushes.push(Feed {
+                    job: &finish.id,
+                    step: follow_up,
+                    plan: push,
+                });
             }
         }
         for (keys, capacity) in limited.into_values() {

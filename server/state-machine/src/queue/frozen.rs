@@ -1,4 +1,4 @@
-//! The rules of feature levels 12 to 20, as far as they differ from the current ones.
+//! The rules of feature levels 12 to 21, as far as they differ from the current ones.
 //!
 //! **Do not fix anything here.** These steps are in the WALs of earlier releases, and during an upgrade members of those releases
 //! apply them too. The golden tests pin their effect. A step without `has_job_options` has the rules of levels 12 and 13.
@@ -11,13 +11,14 @@ use baton_proto::etcdserverpb::{RequestOp, TxnRequest};
 use baton_proto::log::queue_finish::Action;
 use baton_proto::log::{Caller, QueueStep};
 use baton_proto::mvccpb::KeyValue;
-use baton_recipes_core::job_queue::step::{Plan, Planner, Rules, View, len, outlook};
+use baton_recipes_core::job_queue::step::{Origin, Plan, Planner, Rules, View, len, outlook};
 use baton_recipes_core::job_queue::{
-    Candidate, Dir, Disposition, HeldJob, JobMetadata, JobOptions, Policy, Run, id, promote,
+    Candidate, Dir, Disposition, HeldJob, JobMetadata, JobOptions, Keys, Policy, Run, id, promote,
 };
 use baton_recipes_core::txn::{delete, put};
 use bytes::Bytes;
 
+use super::backpressure::{Feed, leads_to};
 use super::view::QueueView;
 use super::{Executor, report, turns};
 use crate::applied::Changes;
@@ -29,14 +30,99 @@ const DELAYED_PER_REVISION: usize = 256;
 /// Maximum number of entries that the search for a delayed job examines.
 const SEARCHED_MAX: usize = 4096;
 
+/// The rules of level 21. A source delivers no job while a target that it has overfilled has more
+/// jobs than its capacity.
+pub(super) struct Level21;
+
+impl Rules for Level21 {
+    const HAS_OUTCOMES: bool = false;
+}
+
+impl Executor for Level21 {
+    fn plan(planner: &Planner<'_, Self>, mut view: QueueView<'_>) -> Option<Plan> {
+        let (state, keys, archive) = (view.state, view.keys, view.archive);
+        view.is_halted = planner.claim().is_some() && halted_by(state, keys, archive).is_some();
+        if planner.is_upkeep() {
+            let targets = view.index.overfilled.iter();
+            let relieved = targets.filter(|it| !is_over_capacity(state, it, archive));
+            let relieved = relieved.map(|target| keys.key(Dir::Overfilled, target));
+            view.lifted_holds = relieved.take(PROMOTE_MAX).collect();
+        }
+        planner.plan(&view)
+    }
+
+    fn hold_back(
+        state: &mut State,
+        source: &Keys,
+        _: u64,
+        feeds: &[Feed<'_>],
+        archive: &dyn Archive,
+        changes: &mut Changes,
+    ) {
+        let feeds = feeds.iter().filter(|it| it.added().next().is_some());
+        let targets: BTreeSet<_> = feeds.map(|it| it.step.queue.as_str()).collect();
+        let ops = targets
+            .into_iter()
+            .filter(|it| *it != source.name() && is_over_capacity(state, it, archive))
+            .map(|target| source.key(Dir::Overfilled, target))
+            .filter(|key| !state.exists(key))
+            .map(|key| put(&key, Bytes::new(), 0));
+        state.write_ops(ops.collect(), archive, changes);
+    }
+
+    fn lift_holds(state: &mut State, target: &Keys, archive: &dyn Archive, changes: &mut Changes) {
+        let queues = &state.index.directories().queues;
+        let mut sources = queues.sources_of(target.name()).peekable();
+        if sources.peek().is_none() || is_over_capacity(state, target.name(), archive) {
+            return;
+        }
+        let sources = sources.filter_map(|name| Keys::new(str::from_utf8(name).ok()?).ok());
+        let ops = sources.map(|source| delete(&source.key(Dir::Overfilled, target.name())));
+        state.write_ops(ops.collect(), archive, changes);
+    }
+}
+
+/// Returns the queue for which [`Level21`] withholds all jobs of `source`, if any.
+pub(super) fn halted_by<'a>(
+    state: &'a State,
+    source: &Keys,
+    archive: &'a dyn Archive,
+) -> Option<&'a str> {
+    let targets = |queue: &str| {
+        let targets = state
+            .index
+            .directories()
+            .queues
+            .named(queue)
+            .overfilled
+            .iter();
+        targets
+            .map(|it| &**it)
+            .filter(move |it| is_over_capacity(state, it, archive))
+    };
+    targets(source.name()).find(|target| !leads_to(target, |it| it == source.name(), targets))
+}
+
+fn is_over_capacity(state: &State, queue: &str, archive: &dyn Archive) -> bool {
+    Keys::new(queue).is_ok_and(|keys| {
+        let capacity = state.queue_policy(&keys, archive).capacity;
+        capacity.is_some_and(|capacity| state.queue_len(&keys) > capacity)
+    })
+}
+
 /// The rules of level 20.
 pub(super) struct Level20;
 
 impl Rules for Level20 {
     const HAS_PIPELINES: bool = false;
+    const HAS_OUTCOMES: bool = false;
 }
 
-impl Executor for Level20 {}
+impl Executor for Level20 {
+    fn plan(planner: &Planner<'_, Self>, view: QueueView<'_>) -> Option<Plan> {
+        planner.plan(&view)
+    }
+}
 
 /// The rules of levels 17 to 19.
 pub(super) struct Level17;
@@ -45,6 +131,7 @@ impl Rules for Level17 {
     const HAS_RELATIONS: bool = false;
     const LIMITS_ISOLATION: bool = false;
     const HAS_PIPELINES: bool = false;
+    const HAS_OUTCOMES: bool = false;
 
     fn promotions(planner: &Planner<'_, Self>, view: &impl View) -> Vec<RequestOp> {
         promotions(planner, view)
@@ -124,6 +211,7 @@ impl Rules for Frozen {
     const HAS_RELATIONS: bool = false;
     const LIMITS_ISOLATION: bool = false;
     const HAS_PIPELINES: bool = false;
+    const HAS_OUTCOMES: bool = false;
 
     fn promotions(planner: &Planner<'_, Self>, view: &impl View) -> Vec<RequestOp> {
         promotions(planner, view)
@@ -197,8 +285,8 @@ impl Executor for Frozen {
         state.write_unchecked(plan, archive, changes);
         for completion in &mut plan.completions {
             for follow_up in &step.finish[completion.index].follow_ups {
-                let planner =
-                    Planner::<Self>::for_follow_ups(follow_up).expect("validated with its step");
+                let planner = Planner::<Self>::for_follow_ups(follow_up, Origin::default())
+                    .expect("validated with its step");
                 let view = state.queue_view(planner.keys(), archive);
                 let mut push = Self::plan(&planner, view).unwrap_or_default();
                 state.write_unchecked(&push, archive, changes);
@@ -225,8 +313,8 @@ fn with_follow_ups(
     let mut added: BTreeMap<&str, u64> = BTreeMap::new();
     let finishes = plan.completions.iter().map(|it| &step.finish[it.index]);
     for follow_up in finishes.flat_map(|finish| &finish.follow_ups) {
-        let planner =
-            Planner::<Frozen>::for_follow_ups(follow_up).expect("validated with its step");
+        let planner = Planner::<Frozen>::for_follow_ups(follow_up, Origin::default())
+            .expect("validated with its step");
         let view = state.queue_view(planner.keys(), archive);
         if let Some(capacity) = view.policy().capacity {
             let added = added.entry(&follow_up.queue).or_default();
@@ -388,8 +476,16 @@ impl View for FrozenView<'_> {
         0
     }
 
-    fn has_parts(&self, _: u64) -> bool {
+    fn is_held_back(&self, _: u64) -> bool {
         false
+    }
+
+    fn follow_ups(&self) -> u64 {
+        0
+    }
+
+    fn parts(&self, _: u64) -> (u64, u64) {
+        (0, 0)
     }
 
     fn is_awaited(&self, _: u64) -> bool {
@@ -400,12 +496,24 @@ impl View for FrozenView<'_> {
         empty()
     }
 
-    fn overfilled_by(&self, _: &str) -> impl Iterator<Item = &str> {
+    fn unblocked_by_deaths(&self) -> impl Iterator<Item = &str> {
         empty()
     }
 
-    fn is_over_capacity(&self, _: &str) -> bool {
-        false
+    fn stranded(&self) -> impl Iterator<Item = &str> {
+        empty()
+    }
+
+    fn ended_sets(&self) -> impl Iterator<Item = u64> {
+        empty()
+    }
+
+    fn last_completed(&self, _: u64) -> Option<&str> {
+        None
+    }
+
+    fn lifted_holds(&self) -> &[Bytes] {
+        &[]
     }
 
     fn ended_predecessors(&self) -> impl Iterator<Item = &str> {

@@ -17,12 +17,13 @@ use baton_proto::etcdserverpb::{RequestOp, TxnRequest};
 use baton_proto::log::{Caller, QueueDelivery, QueueStep, QueueStepResult};
 use baton_proto::v1 as pb;
 use baton_recipes_core::job_queue::step::{
-    self, Current, Outlook, Plan, Planner, RULES_LEVEL, Rules, View,
+    self, Current, Outlook, PREVIOUS_RULES_LEVEL, Plan, Planner, RULES_LEVEL, Rules, View,
 };
-use baton_recipes_core::job_queue::{Candidate, Keys, Policy, Run, id};
+use baton_recipes_core::job_queue::{Candidate, JobEvent, Keys, Policy, Run, id};
 
 pub(crate) use self::available::Cursors;
-use self::frozen::{Frozen, Level17, Level20};
+use self::backpressure::{Feed, Pressure};
+use self::frozen::{Frozen, Level17, Level20, Level21};
 use self::view::QueueView;
 use crate::applied::Changes;
 use crate::archive::{NoArchive, ResponseContext};
@@ -30,6 +31,9 @@ use crate::dedup::RetryableRequest;
 use crate::revision::NextRevision;
 use crate::txn::{self, Branches};
 use crate::{ApplyError, Archive, Effect, Response, State};
+
+/// Interval at which the idle workers of a held queue look for a turn, which no key of theirs announces.
+const HELD_POLL_MS: u64 = 500;
 
 /// The response to a [`QueueStep`].
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -53,11 +57,33 @@ impl From<QueueStepResult> for Response {
 
 /// The state machine's part of a version of the [`Rules`]. The provided methods are the current rules.
 trait Executor: Rules {
-    /// Whether follow-ups that can never fit are invalid, so that no worker waits for room.
+    /// Whether follow-ups that a capacity limits and that can never fit are invalid.
     const REFUSES_OVERSIZED_FAN_OUT: bool = true;
 
-    fn plan(planner: &Planner<'_, Self>, view: QueueView<'_>) -> Option<Plan> {
+    fn plan(planner: &Planner<'_, Self>, mut view: QueueView<'_>) -> Option<Plan> {
+        if planner.claim().is_some() {
+            view = view.under_pressure(planner.step().now);
+        } else if planner.is_upkeep() {
+            view.lifted_holds = view.state.lifted_holds(view.keys, view.archive);
+        }
         planner.plan(&view)
+    }
+
+    /// See [`State::hold_back`].
+    fn hold_back(
+        state: &mut State,
+        source: &Keys,
+        now: u64,
+        feeds: &[Feed<'_>],
+        archive: &dyn Archive,
+        changes: &mut Changes,
+    ) {
+        state.hold_back(source, now, feeds, archive, changes);
+    }
+
+    /// See [`State::lift_holds`].
+    fn lift_holds(state: &mut State, target: &Keys, archive: &dyn Archive, changes: &mut Changes) {
+        state.lift_holds(target, archive, changes);
     }
 
     fn run_and_complete(
@@ -84,6 +110,7 @@ impl State {
     ) -> Result<Response, ApplyError> {
         match step.rules {
             RULES_LEVEL => self.run_step::<Current>(caller, step, context, changes),
+            21 => self.run_step::<Level21>(caller, step, context, changes),
             20 => self.run_step::<Level20>(caller, step, context, changes),
             17 => self.run_step::<Level17>(caller, step, context, changes),
             0 => self.run_step::<Frozen>(caller, &frozen::effective(step), context, changes),
@@ -123,7 +150,11 @@ impl State {
             let Some(mut plan) = R::plan(&planner, view) else {
                 break;
             };
-            let served = planner.deliveries().len();
+            let (served, finishes) = (planner.deliveries().len(), !plan.result.finished.is_empty());
+            if step.remaining > 0 && plan.events.contains(&JobEvent::Pushed) {
+                let added = step.remaining.saturating_add(plan.events.len() as u64);
+                self.check_key_quotas(planner.keys().root().as_bytes(), added)?;
+            }
             let outcome = match plan.completions.is_empty() {
                 true => self.run_plan(caller, &plan, archive, changes),
                 false => R::run_and_complete(self, caller, step, &mut plan, archive, changes),
@@ -143,10 +174,17 @@ impl State {
             if let Some((waiter, delivery)) = waiter.zip(planner.deliveries().get(served)) {
                 self.remember_handoff(waiter, delivery, changes);
             }
+            if R::HAS_OUTCOMES && !self.backpressure().is_empty() {
+                if finishes {
+                    self.note_finished(planner.keys(), step, planner.finished(), archive, changes);
+                } else if let Some(delivery) = planner.deliveries().get(served) {
+                    self.note_claimed(planner.keys(), step.now, &delivery.ids, archive, changes);
+                }
+            }
             is_first = changes.events.is_empty() && step.push.is_empty() && step.finish.is_empty();
         }
         if R::HAS_PIPELINES {
-            self.relieve_sources(planner.keys(), archive, changes);
+            R::lift_holds(self, planner.keys(), archive, changes);
         }
         let view = QueueView::new(self, planner.keys(), policy, archive);
         let mut jobs = Vec::new();
@@ -214,12 +252,23 @@ impl State {
         txn: &TxnRequest,
         archive: &dyn Archive,
     ) -> Result<Branches, ApplyError> {
+        let branches = self.admit_plan(caller, txn, archive)?;
+        self.check_txn_quotas(txn, &branches)?;
+        Ok(branches)
+    }
+
+    /// Like [`check_plan`](Self::check_plan), without the quotas.
+    fn admit_plan(
+        &self,
+        caller: Option<&Caller>,
+        txn: &TxnRequest,
+        archive: &dyn Archive,
+    ) -> Result<Branches, ApplyError> {
         if txn::may_grow(txn) {
             self.alarms.admit_growth()?;
         }
         let branches = Branches::decide(self, txn, archive);
         self.admit_changes(caller, txn, &branches)?;
-        self.check_txn_quotas(txn, &branches)?;
         Ok(branches)
     }
 
@@ -242,13 +291,26 @@ impl State {
 
     /// Returns a queue's stored policy.
     pub fn queue_policy(&self, keys: &Keys, archive: &dyn Archive) -> Policy {
-        let stored = view::value(self, &keys.policy(), archive);
+        let stored = self.stored_value(&keys.policy(), archive);
         stored.map_or_else(Policy::default, |value| Policy::decode(&value))
     }
 
     /// Returns the number of a queue's jobs that are not dead.
     pub fn queue_len(&self, keys: &Keys) -> u64 {
         step::len(&QueueView::new(self, keys, Policy::default(), &NoArchive))
+    }
+
+    /// Returns the number of those jobs that were pushed directly, which the capacity limits.
+    pub fn direct_len(&self, keys: &Keys) -> u64 {
+        step::direct_len(&QueueView::new(self, keys, Policy::default(), &NoArchive))
+    }
+
+    /// Returns a queue for which a queue withholds the jobs of some tenant.
+    pub fn held_back_by(&self, keys: &Keys, archive: &dyn Archive) -> Option<String> {
+        let target = Pressure::on(self, keys, 0, archive).and_then(|it| it.target());
+        target
+            .or_else(|| frozen::halted_by(self, keys, archive))
+            .map(str::to_owned)
     }
 
     /// Describes the work that a claim at `now` would find, counting up to `limit` jobs.
@@ -259,7 +321,15 @@ impl State {
         limit: usize,
         archive: &dyn Archive,
     ) -> Outlook {
-        step::outlook(&self.queue_view(keys, archive), keys, now, limit)
+        let mut view = self.queue_view(keys, archive).under_pressure(now);
+        view.is_halted = frozen::halted_by(self, keys, archive).is_some();
+        let mut outlook = step::outlook(&view, keys, now, limit);
+        if view.pressure.is_some() {
+            outlook
+                .next_slot
+                .get_or_insert(now.saturating_add(HELD_POLL_MS));
+        }
+        outlook
     }
 
     /// Whether a claim at `now` would find only suspects that exceed the isolation budget.
@@ -287,23 +357,42 @@ impl State {
             .sum()
     }
 
-    /// Returns the time at which an empty step will change a queue, or 0 if it does at `now`.
-    pub fn next_queue_upkeep(&self, keys: &Keys, now: u64, archive: &dyn Archive) -> Option<u64> {
+    /// Returns the time at which an empty step with these `rules` will change a queue, or 0 if it
+    /// does at `now`.
+    pub fn next_queue_upkeep(
+        &self,
+        keys: &Keys,
+        rules: u32,
+        now: u64,
+        archive: &dyn Archive,
+    ) -> Option<u64> {
         let step = QueueStep {
             queue: keys.name().to_owned(),
             now,
             ..QueueStep::default()
         };
-        let view = self.queue_view(keys, archive);
-        match Planner::new(&step).ok()?.promotions(&view).is_empty() {
-            true => Some(keys.parse_later(view.delayed().next()?)?.0),
+        let policy = self.queue_policy(keys, archive);
+        let view = || QueueView::new(self, keys, policy, archive);
+        let plan = match rules {
+            PREVIOUS_RULES_LEVEL => Level21::plan(&Planner::with_rules(&step).ok()?, view()),
+            _ => Current::plan(&Planner::new(&step).ok()?, view()),
+        };
+        match plan?.txn.success.is_empty() {
+            true => Some(keys.parse_later(view().delayed().next()?)?.0),
             false => Some(0),
         }
     }
 
-    /// Returns the first jobs that can be claimed together, up to `limit`.
-    pub fn next_jobs(&self, keys: &Keys, limit: usize, archive: &dyn Archive) -> Vec<Candidate> {
+    /// Returns the first jobs that can be claimed together at `now`, up to `limit`.
+    pub fn next_jobs(
+        &self,
+        keys: &Keys,
+        now: u64,
+        limit: usize,
+        archive: &dyn Archive,
+    ) -> Vec<Candidate> {
         self.queue_view(keys, archive)
+            .under_pressure(now)
             .available()
             .take(limit)
             .collect()
@@ -311,7 +400,7 @@ impl State {
 
     /// Returns a queue's unclaimed jobs in delivery order, whatever the tenants' turn and limit.
     pub fn available_jobs<'a>(&'a self, keys: &'a Keys) -> impl Iterator<Item = Candidate> {
-        self.jobs_in_turns(keys, None, |_| None)
+        self.jobs_in_turns(keys, None, |_| None, |_| usize::MAX)
     }
 
     /// Returns a priority and a create revision before which no job of a queue is available.
@@ -332,14 +421,20 @@ impl State {
         keys: &'a Keys,
         limit: Option<u32>,
         last: impl Fn(u32) -> Option<u64> + Copy + 'a,
+        allowance: impl Fn(u64) -> usize + Copy + 'a,
     ) -> impl Iterator<Item = Candidate> {
         let tenants = &self.index.directories().queues.get(keys).tenants;
-        let jobs = self.queue_cursors.available(&self.index, keys);
+        let jobs = self
+            .queue_cursors
+            .available(&self.index, keys)
+            .take(allowance(0));
         let mut jobs = match tenants.is_empty() {
             true => (Some(jobs), None),
             false => (
                 None,
-                Some(Box::new(turns::in_turns(keys, tenants, jobs, limit, last))),
+                Some(Box::new(turns::in_turns(
+                    keys, tenants, jobs, limit, last, allowance,
+                ))),
             ),
         };
         std::iter::from_fn(move || match &mut jobs {

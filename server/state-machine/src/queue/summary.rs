@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 
 use baton_proto::v1 as pb;
-use baton_recipes_core::job_queue::step::View;
-use baton_recipes_core::job_queue::{Dir, Keys};
+use baton_recipes_core::job_queue::step::{self, View};
+use baton_recipes_core::job_queue::{Dir, Keys, Tags};
 
 use crate::{Archive, State};
 
@@ -31,6 +31,11 @@ impl State {
         infos.collect()
     }
 
+    /// Returns the current state of the set with this tag.
+    pub fn batch_outcome(&self, keys: &Keys, set: u64, archive: &dyn Archive) -> pb::BatchOutcome {
+        step::outcome(&self.queue_view(keys, archive), keys, set).into()
+    }
+
     /// Returns the awaited sets with the most dead parts, and then the largest. Visits every set.
     pub fn awaited_sets(&self, keys: &Keys, archive: &dyn Archive) -> Vec<pb::JobSetInfo> {
         let view = self.queue_view(keys, archive);
@@ -40,14 +45,17 @@ impl State {
             .sets
             .all()
             .filter_map(|set| Some((set, set.waiting.first()?)));
-        let infos =
-            largest(awaited, |(set, _)| (set.dead, set.parts)).map(|(set, id)| pb::JobSetInfo {
+        let infos = largest(awaited, |(set, _)| (set.dead, set.parts)).map(|(set, id)| {
+            let outcome = step::outcome(&view, keys, Tags::of(id).after);
+            pb::JobSetInfo {
                 name: name(id).unwrap_or_default(),
                 parts: set.parts,
                 dead: set.dead,
                 waiting_job: id.clone(),
-                ..pb::JobSetInfo::default()
-            });
+                total: outcome.total,
+                finished: outcome.finished,
+            }
+        });
         infos.collect()
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! The tenants form a ring in the order of their tags, in which the jobs without a tenant have the
 //! tag 0. The queue stores the last tenant that it has served at each priority. A lookup visits the
-//! tenants that it serves, and skips those that are at their limit.
+//! tenants that it serves, and skips those that are at their limit or held back.
 
 use std::collections::BTreeMap;
 use std::iter::{Peekable, from_fn};
@@ -63,13 +63,15 @@ pub(super) fn of_tenant(
 }
 
 /// Interleaves the jobs `without_tenant` and those of the tenants, up to `limit` claims of each.
-/// `last` returns the last tenant that was served at a priority.
+/// `last` returns the last tenant that was served at a priority, and `allowance` the number of
+/// jobs that backpressure allows a tenant.
 pub(super) fn in_turns<'a>(
     keys: &'a Keys,
     tenants: &'a Tenants,
     without_tenant: impl Iterator<Item = Candidate> + 'a,
     limit: Option<u32>,
     last: impl Fn(u32) -> Option<u64> + Copy + 'a,
+    allowance: impl Fn(u64) -> usize + Copy + 'a,
 ) -> impl Iterator<Item = Candidate> {
     let first = move |priority| last(priority).map_or(0, |tenant| tenant.wrapping_add(1));
     let limit = u64::from(limit.unwrap_or(u32::MAX));
@@ -78,7 +80,10 @@ pub(super) fn in_turns<'a>(
         let ring = tenants
             .ring(priority, first)
             .filter(move |(_, claimed)| *claimed < limit);
-        ring.map(move |(tenant, claimed)| (Turn::new(priority, tenant, first), limit - claimed))
+        ring.filter_map(move |(tenant, claimed)| {
+            let room = (limit - claimed).min(allowance(tenant) as u64);
+            (room > 0).then(|| (Turn::new(priority, tenant, first), room))
+        })
     });
     let (mut unvisited, mut lanes) = (unvisited.peekable(), BTreeMap::new());
     let mut lane = Lane::new(without_tenant);

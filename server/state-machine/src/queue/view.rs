@@ -11,6 +11,7 @@ use baton_recipes_core::job_queue::{
 };
 use bytes::Bytes;
 
+use super::backpressure::Pressure;
 use super::staged::Staged;
 use crate::directories::{Listed, QueueIndex};
 use crate::entry::{KeyEntry, with_value};
@@ -27,9 +28,14 @@ pub(super) struct QueueView<'a> {
     pub keys: &'a Keys,
     pub index: &'a QueueIndex,
     policy: Policy,
-    archive: &'a dyn Archive,
+    pub archive: &'a dyn Archive,
     staged: Option<&'a Staged>,
     has_runs: OnceCell<bool>,
+    /// The backpressure on claims. This and the next two fields are empty unless the rules set them.
+    pub pressure: Option<Pressure<'a>>,
+    /// Whether the queue counts as paused.
+    pub is_halted: bool,
+    pub lifted_holds: Vec<Bytes>,
 }
 
 impl<'a> QueueView<'a> {
@@ -42,7 +48,23 @@ impl<'a> QueueView<'a> {
             archive,
             staged: None,
             has_runs: OnceCell::new(),
+            pressure: None,
+            is_halted: false,
+            lifted_holds: Vec::new(),
         }
+    }
+
+    /// Withholds the jobs of the tenants that are held back at `now`.
+    pub fn under_pressure(self, now: u64) -> Self {
+        Self {
+            pressure: Pressure::on(self.state, self.keys, now, self.archive),
+            ..self
+        }
+    }
+
+    fn allowance(&self, tenant: u64) -> usize {
+        let pressure = self.pressure.as_ref();
+        pressure.map_or(usize::MAX, |it| it.allowance(tenant))
     }
 
     /// Shows `staged` writes to the methods that the plan of a push uses: `find`, `value`, `count` and `waiting_entry`.
@@ -54,9 +76,11 @@ impl<'a> QueueView<'a> {
     }
 }
 
-pub(super) fn value(state: &State, key: &[u8], archive: &dyn Archive) -> Option<Bytes> {
-    let visible = state.index.get(key)?;
-    Some(with_value(visible, archive, Bytes::copy_from_slice))
+impl State {
+    pub(super) fn stored_value(&self, key: &[u8], archive: &dyn Archive) -> Option<Bytes> {
+        let visible = self.index.get(key)?;
+        Some(with_value(visible, archive, Bytes::copy_from_slice))
+    }
 }
 
 impl KeyRange {
@@ -95,7 +119,7 @@ impl View for QueueView<'_> {
     }
 
     fn is_paused(&self) -> bool {
-        self.state.exists(&self.keys.paused())
+        self.is_halted || self.state.exists(&self.keys.paused())
     }
 
     fn find(&self, key: &[u8]) -> Option<KeyValue> {
@@ -112,7 +136,7 @@ impl View for QueueView<'_> {
     fn value(&self, key: &[u8]) -> Option<Bytes> {
         match self.staged.and_then(|it| it.get(key)) {
             Some(staged) => staged.as_ref().map(|pair| pair.value.clone()),
-            None => value(self.state, key, self.archive),
+            None => self.state.stored_value(key, self.archive),
         }
     }
 
@@ -162,8 +186,8 @@ impl View for QueueView<'_> {
             let tag = self.value(&self.keys.turn(priority))?;
             u64::from_str_radix(str::from_utf8(&tag).ok()?, 16).ok()
         };
-        self.state
-            .jobs_in_turns(self.keys, self.policy.tenant_concurrency, last)
+        let (limit, allowance) = (self.policy.tenant_concurrency, |it| self.allowance(it));
+        self.state.jobs_in_turns(self.keys, limit, last, allowance)
     }
 
     fn delayed(&self) -> impl Iterator<Item = &[u8]> {
@@ -206,8 +230,17 @@ impl View for QueueView<'_> {
         self.index.tenants.counts(tenant).claimed
     }
 
-    fn has_parts(&self, set: u64) -> bool {
-        self.index.sets.get(set).is_some_and(|set| set.parts > 0)
+    fn is_held_back(&self, tenant: u64) -> bool {
+        self.allowance(tenant) == 0
+    }
+
+    fn follow_ups(&self) -> u64 {
+        self.index.follow_ups.live()
+    }
+
+    fn parts(&self, set: u64) -> (u64, u64) {
+        let set = self.index.sets.get(set);
+        set.map_or((0, 0), |set| (set.parts, set.dead))
     }
 
     fn is_awaited(&self, set: u64) -> bool {
@@ -221,13 +254,24 @@ impl View for QueueView<'_> {
         self.index.sets.unblocked()
     }
 
-    fn overfilled_by(&self, source: &str) -> impl Iterator<Item = &str> {
-        let queues = &self.state.index.directories().queues;
-        queues.named(source).overfilled.iter().map(|it| &**it)
+    fn unblocked_by_deaths(&self) -> impl Iterator<Item = &str> {
+        self.index.sets.unblocked_by_deaths()
     }
 
-    fn is_over_capacity(&self, queue: &str) -> bool {
-        Keys::new(queue).is_ok_and(|keys| self.state.is_over_capacity(&keys, self.archive))
+    fn stranded(&self) -> impl Iterator<Item = &str> {
+        self.index.sets.stranded()
+    }
+
+    fn ended_sets(&self) -> impl Iterator<Item = u64> {
+        self.index.sets.ended()
+    }
+
+    fn last_completed(&self, key: u64) -> Option<&str> {
+        self.index.last_completed(key)
+    }
+
+    fn lifted_holds(&self) -> &[Bytes] {
+        &self.lifted_holds
     }
 
     fn ended_predecessors(&self) -> impl Iterator<Item = &str> {

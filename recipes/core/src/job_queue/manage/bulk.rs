@@ -1,6 +1,6 @@
 //! Purging jobs, and reviving all dead jobs.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use baton_proto::etcdserverpb::{RangeRequest, TxnRequest, TxnResponse};
 use baton_proto::v1::JobState;
@@ -11,11 +11,14 @@ use super::reader::{Reader, key_only, read_each, read_one};
 use super::remove::{BATCH_JOBS, removals, take_batch};
 use super::revival::{Revival, Selection};
 use super::walk::{DeliveryOrder, Walk};
-use crate::job_queue::{Dir, Keys};
-use crate::txn::{delete, nested, response, when};
+use crate::job_queue::{Dir, Keys, Tags};
+use crate::txn::{delete, nested, put, response, when};
 
 /// Jobs per read.
 const PAGE_JOBS: usize = 480;
+
+/// The reason with which a job is dead-lettered if a part of its set is deleted in bulk.
+const PURGED: &str = "a purge has deleted unfinished parts of the set that this job waited for";
 
 /// A change of all jobs in some states. The executor runs each [`next`](Self::next) transaction and [records](Self::record) its
 /// response.
@@ -150,12 +153,10 @@ impl Bulk {
 
     /// Records the response to the last transaction, and returns the number of jobs that it changed.
     pub fn record(&mut self, response: &TxnResponse) -> u64 {
-        let jobs = response.responses.len();
-        let is_changed =
-            |at: &usize| response::nested(response, *at).is_some_and(|job| job.succeeded);
-        let changed = (0..jobs).filter(is_changed).count();
+        let jobs = (0..response.responses.len()).filter_map(|at| response::nested(response, at));
+        let changed = jobs.clone().filter(|job| job.succeeded).count();
         match &mut self.0 {
-            Phase::Purging(purge) => purge.has_conflict |= changed < jobs,
+            Phase::Purging(purge) => purge.has_conflict |= changed < jobs.count(),
             Phase::Reviving {
                 is_superseding: false,
                 ..
@@ -185,7 +186,17 @@ impl Purge {
         }
         let batch = take_batch(&mut self.page, BATCH_JOBS);
         let txns = removals(reader, &self.keys, &batch).await?.into_iter();
-        Ok(Some(when(Vec::new(), txns.map(nested).collect())))
+        // A set must not finish because its parts have gone.
+        let parts = batch.iter().filter(|entry| entry.dir != Dir::Done);
+        let sets: BTreeSet<_> = parts.map(|entry| Tags::of(&entry.id).part_of).collect();
+        let lost = sets
+            .into_iter()
+            .filter(|set| *set != 0 && reader.is_set_pending(&self.keys, *set));
+        let lost = lost.map(|set| put(&self.keys.broken_set(set), PURGED.into(), 0));
+        Ok(Some(when(
+            Vec::new(),
+            txns.map(nested).chain(lost).collect(),
+        )))
     }
 
     async fn forget_sets<R: Reader>(&self, reader: &R) -> Result<Option<TxnRequest>, R::Error> {

@@ -1,5 +1,6 @@
 //! Selecting jobs by tenant and set.
 
+use super::ManageError;
 use crate::job_queue::Tags;
 
 /// A condition on the [`Tags`] in a job's ID. The default selects every job.
@@ -15,6 +16,21 @@ impl Filter {
         Self {
             tenant: Tags::hash(tenant),
             set: Tags::hash(set),
+        }
+    }
+
+    /// Like [`new`](Self::new), for the optional fields of a request.
+    ///
+    /// # Errors
+    /// A name is empty.
+    pub fn parse(tenant: Option<&str>, set: Option<&str>) -> Result<Self, ManageError> {
+        match (tenant, set) {
+            (Some(""), _) => Err(ManageError::EmptyFilter("tenant")),
+            (_, Some("")) => Err(ManageError::EmptyFilter("set")),
+            _ => Ok(Self::new(
+                tenant.unwrap_or_default(),
+                set.unwrap_or_default(),
+            )),
         }
     }
 

@@ -11,7 +11,7 @@ use super::reader::{Read, Reader, key_only, read_each, read_one, with_value};
 use super::walk::{DeliveryOrder, INDEXED_KEYS, Walk};
 use super::{Filter, ManageError, check_id, page_size};
 use crate::job_queue::policy::NEVER_DUE;
-use crate::job_queue::{Candidate, Dir, HeldJob, Keys, Run, id};
+use crate::job_queue::{Candidate, Dir, HeldJob, Keys, Run, Tags, id};
 
 /// Maximum size of a page with more than one job. gRPC clients accept 4 MiB by default.
 const PAGE_BYTES: usize = 3 << 20;
@@ -50,7 +50,7 @@ pub async fn job<R: Reader>(
 /// Returns one page of the jobs in a state. A job that stays in that state appears on exactly one page.
 ///
 /// # Errors
-/// The state or the cursor is invalid, or a read failed.
+/// The state, a filter or the cursor is invalid, or a read failed.
 pub async fn jobs<R: Reader>(
     reader: &R,
     keys: &Keys,
@@ -70,7 +70,8 @@ pub async fn jobs<R: Reader>(
     let limit = page_size(request.most);
     let mut page = pb::ListJobsResponse::default();
     let (mut bytes, mut largest, mut examined) = (0, 0, 0);
-    let filter = Filter::new(request.tenant(), request.set());
+    let filter = Filter::parse(request.tenant.as_deref(), request.set.as_deref());
+    let filter = filter.map_err(R::error)?;
     let wanted = request.error.to_lowercase();
     let matches = |error: &str| wanted.is_empty() || error.to_lowercase().contains(&wanted);
     let mut read_len = limit.max(READ_JOBS) + 1;
@@ -185,7 +186,15 @@ async fn describe<R: Reader>(
     });
     let reads = read_each(reader, ranges.collect()).await?;
     let jobs = entries.iter().zip(reads).map(|(entry, reads)| {
-        let info = job_info(keys, entry, reads, now)?;
+        let mut info = job_info(keys, entry, reads, now)?;
+        let set = Tags::of(&entry.id).after;
+        if let Some(job) = info
+            .job
+            .as_mut()
+            .filter(|_| set != 0 && entry.dir == Dir::Group)
+        {
+            job.batch = reader.batch_outcome(keys, set);
+        }
         Some(if with_payload {
             info
         } else {

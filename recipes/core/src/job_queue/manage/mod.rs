@@ -43,6 +43,9 @@ pub enum ManageError {
     /// A pagination cursor is malformed, or belongs to another listing.
     #[error("invalid cursor {0:?}: pass the cursor of the previous page of the same listing")]
     InvalidCursor(String),
+    /// The filter with this name is present but empty, as after a mistake in the caller's code.
+    #[error("{0} must not be empty: omit it to select the jobs of every {0}")]
+    EmptyFilter(&'static str),
     /// A payload belongs to no job.
     #[error(
         "cannot find the job of the key {payload:?}: retry, or delete the key if the queue was edited by hand"

@@ -2,6 +2,7 @@
 
 use baton_proto::etcdserverpb::response_op::Response;
 use baton_proto::etcdserverpb::{RangeRequest, RangeResponse, TxnRequest, TxnResponse};
+use baton_proto::v1 as pb;
 use bytes::Bytes;
 
 use super::ManageError;
@@ -25,9 +26,11 @@ pub trait Reader: Sync {
     /// Returns the keys of these jobs in `later/` and `group/`, or `None` if the store has no index of them. The keys may be stale.
     fn indexed_keys(
         &self,
-        keys: &Keys,
-        ids: &[String],
-    ) -> impl Future<Output = Result<Option<Vec<Bytes>>, Self::Error>> + Send;
+        _keys: &Keys,
+        _ids: &[String],
+    ) -> impl Future<Output = Result<Option<Vec<Bytes>>, Self::Error>> + Send {
+        std::future::ready(Ok(None))
+    }
 
     /// Returns a priority and a create revision before which, in delivery order, no job is
     /// available. A store without an index of available jobs returns zeros.
@@ -39,6 +42,11 @@ pub trait Reader: Sync {
     /// without an index of sets must assume so.
     fn is_set_pending(&self, _keys: &Keys, _set: u64) -> bool {
         true
+    }
+
+    /// Returns the state of the parts of the set with this tag, if the store has an index of sets.
+    fn batch_outcome(&self, _keys: &Keys, _set: u64) -> Option<pb::BatchOutcome> {
+        None
     }
 
     /// Converts an error of the operation itself.

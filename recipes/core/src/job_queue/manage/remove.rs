@@ -12,8 +12,8 @@ use crate::job_queue::{Dir, Keys, discard};
 use crate::txn::{delete, if_created, if_value, nested, put, when};
 
 /// Maximum jobs per transaction. By default, a server allows 128 conditions in one list, of which a
-/// job takes up to two, and 1024 conditions and operations in all, of which it takes up to 20.
-pub(super) const BATCH_JOBS: usize = 50;
+/// job takes up to two, and 1024 conditions and operations in all, of which it takes up to 21.
+pub(super) const BATCH_JOBS: usize = 48;
 
 /// Approximate maximum size of the keys and metadata that one transaction handles.
 const BATCH_BYTES: usize = 256 << 10;

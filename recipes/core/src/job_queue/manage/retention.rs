@@ -57,7 +57,7 @@ impl Expiry {
         let keys = &self.keys;
         let (policy, revision) = stored_policy(reader, keys).await?;
         let retention = match self.dir {
-            Dir::Done => Some(policy.completed_retention_ms.unwrap_or_default()),
+            Dir::Done => Some(policy.retention_ms(true).unwrap_or_default()),
             _ => policy.dead_retention_ms,
         };
         let Some(cutoff) = retention.and_then(|retention| now.checked_sub(retention)) else {

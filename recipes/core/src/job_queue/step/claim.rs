@@ -13,8 +13,8 @@ use super::isolation::{Budget, next_parked};
 use super::promotion::delayed;
 use super::rate::RateLimit;
 use super::trials::Trials;
-use super::{Phase, Plan, Planner, Rules, View, held_back_by, run_of, with_attempts};
-use crate::job_queue::policy::{BATCH_MAX, PARKED};
+use super::{Phase, Plan, Planner, Rules, View, run_of, with_attempts};
+use crate::job_queue::policy::{BATCH_MAX, PARKED, UNLIMITED_ATTEMPTS};
 use crate::job_queue::{
     Candidate, Dir, Disposition, HeldJob, JobEvent, JobMetadata, Keys, Run, Tags, id,
 };
@@ -50,9 +50,9 @@ enum Obstacle {
 pub struct Outlook {
     /// Number of jobs that are available or that a claim would promote, up to the requested limit.
     pub available: usize,
-    /// Number of further claims that the queue allows: 0 while it is paused or held back, and `usize::MAX` without a concurrency or rate limit.
+    /// Number of further claims that the queue allows: 0 while it is paused, and `usize::MAX` without a concurrency or rate limit.
     pub slots: usize,
-    /// When the rate limit allows the next claim, as Unix time in milliseconds. `None` if it allows one now.
+    /// When the rate limit or backpressure may allow more claims, as Unix time in milliseconds.
     pub next_slot: Option<u64>,
     /// Due time of the first delayed job, as Unix time in milliseconds.
     pub next_due: Option<u64>,
@@ -65,15 +65,13 @@ pub fn outlook(view: &impl View, keys: &Keys, now: u64, limit: usize) -> Outlook
     let promoted = due
         .map(drop)
         .chain(view.unblocked().map(drop))
+        .chain(view.unblocked_by_deaths().map(drop))
         .chain(view.ended_predecessors().map(drop))
         .chain(next_parked(view, keys).map(drop));
     let rate = RateLimit::of(view, keys, now);
     Outlook {
         available: available + promoted.take(limit - available).count(),
-        slots: match held_back_by(view, keys.name()) {
-            Some(_) => 0,
-            None => slots(view, rate.as_ref()),
-        },
+        slots: slots(view, rate.as_ref()),
         next_slot: rate.and_then(|rate| Some(now.saturating_add(rate.wait_ms()?))),
         next_due: delayed(view, keys).next().map(|(due, ..)| due),
     }
@@ -89,8 +87,11 @@ pub fn delivered(
         let job = held(view, keys, id, delivery.fencing_token)?;
         let payload = view.value(payload_key(keys, id, job.plain_payload.is_some()).as_bytes());
         let run = run_of(view, keys, id, delivery.fencing_token).unwrap_or_default();
-        let exclusive =
-            run.is_isolated && job.is_last_attempt(with_attempts(view, run.attempts).attempts);
+        // A delivery of earlier rules has no limit on attempts.
+        let limit = (delivery.attempts > 0).then_some(delivery.attempts);
+        let exclusive = run.is_isolated
+            && job.is_last_attempt(limit.or(with_attempts(view, run.attempts).attempts));
+        let max_attempts = job.metadata.options.max_attempts().or(limit);
         let mut job = pb::Job {
             fencing_token: job.token,
             attempt: job.attempt,
@@ -99,6 +100,9 @@ pub fn delivered(
                 false => 0,
             },
             exclusive,
+            max_attempts: max_attempts
+                .filter(|it| *it != UNLIMITED_ATTEMPTS)
+                .unwrap_or(0),
             ..job.metadata.into_proto(job.id, payload.unwrap_or_default())
         };
         run.describe(&mut job);
@@ -152,6 +156,10 @@ impl<R: Rules> Planner<'_, R> {
             waiter: claim.waiter,
             fencing_token: 0,
             ids,
+            attempts: Self::policy(view, claim.attempts)
+                .attempts
+                .filter(|_| R::HAS_OUTCOMES)
+                .unwrap_or(0),
         }];
         plan
     }
@@ -167,10 +175,10 @@ impl<R: Rules> Planner<'_, R> {
         let rate = RateLimit::of(view, keys, self.step.now);
         let wanted = limit.min(slots(view, rate.as_ref()));
         let mut ids = Vec::new();
-        if wanted == 0 || R::HAS_PIPELINES && held_back_by(view, keys.name()).is_some() {
+        if wanted == 0 {
             return ids;
         }
-        let policy = with_attempts(view, claim.attempts);
+        let policy = Self::policy(view, claim.attempts);
         let (mut bytes, mut overdue) = (0, 0);
         let neighbours = LazyCell::new(|| view.runs_of_lease(claim.lease));
         let (mut budget, mut suspect) = (OnceCell::new(), None);

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::claim::payload_key;
-use super::push::{priority, pushed, tags};
+use super::push::{id_tags, priority, pushed};
 use super::{Plan, Planner, Rules, View};
 use crate::job_queue::policy::OUTPUT_BYTES_MAX;
 use crate::job_queue::{Dir, HeldJob, Keys, Tags, id};
@@ -30,6 +30,8 @@ const OVERDUE_MS: u64 = 2000;
 pub struct Completion {
     /// Index of the acknowledgement in its step.
     pub index: usize,
+    /// The job's deduplication key.
+    pub key: Option<String>,
     tenant: Option<String>,
     part_of: Option<String>,
     record: Option<Box<pb::JobInfo>>,
@@ -87,7 +89,12 @@ impl Completion {
         let Some(record) = &mut self.record else {
             return;
         };
-        let jobs = step.push.iter().map(|it| (priority(it.priority), tags(it)));
+        let jobs = step.push.iter().map(|it| {
+            (
+                priority(it.priority),
+                id_tags(it, result.has_key_tags, true),
+            )
+        });
         let jobs = pushed(jobs, result).into_iter();
         record.follow_ups.extend(jobs.map(|job| pb::JobReference {
             queue: step.queue.clone(),
@@ -111,7 +118,8 @@ pub fn overdue_records(
     completions: &[Completion],
     now: u64,
 ) -> Vec<RequestOp> {
-    let retention = view.policy().completed_retention_ms;
+    // The records are not read, so each may have a key.
+    let retention = view.policy().retention_ms(true);
     let Some(cutoff) = retention.and_then(|it| now.checked_sub(it.saturating_add(OVERDUE_MS)))
     else {
         return Vec::new();
@@ -137,7 +145,10 @@ impl<R: Rules> Planner<'_, R> {
     /// Adds a completion to the plan if the job that the acknowledgement at `index` is for needs one.
     pub(super) fn complete(&self, view: &impl View, index: usize, job: &HeldJob, plan: &mut Plan) {
         let finish = &self.step.finish[index];
-        let is_retained = view.policy().completed_retention_ms.is_some();
+        let is_retained = view
+            .policy()
+            .retention_ms(R::HAS_OUTCOMES && job.metadata.key.is_some())
+            .is_some();
         if !is_retained && finish.follow_ups.is_empty() {
             return;
         }
@@ -149,6 +160,7 @@ impl<R: Rules> Planner<'_, R> {
         let tenant = job.metadata.relations.tenant.clone();
         plan.completions.push(Completion {
             index,
+            key: job.metadata.key.clone(),
             tenant,
             part_of: job.metadata.relations.part_of.clone(),
             record,

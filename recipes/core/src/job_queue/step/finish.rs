@@ -9,7 +9,7 @@ use baton_proto::v1 as pb;
 use bytes::Bytes;
 
 use super::trials::Trials;
-use super::{Phase, Plan, Planner, Rules, View, run_of, with_attempts};
+use super::{Phase, Plan, Planner, Rules, View, run_of};
 use crate::job_queue::{Dir, Disposition, Finish, HeldJob, JobEvent, JobMetadata, Keys, id};
 use crate::txn::{delete, put};
 
@@ -163,7 +163,7 @@ impl<R: Rules> Planner<'_, R> {
         index: usize,
         outcome: &mut QueueFinished,
     ) -> Disposition {
-        let (policy, now) = (with_attempts(view, failure.attempts), self.step.now);
+        let (policy, now) = (Self::policy(view, failure.attempts), self.step.now);
         // A worker dead-letters a job at once by allowing one attempt, whatever the job's own limit.
         let is_fatal = failure.attempts == 1 && failure.action() == Action::Fail;
         outcome.is_dead = is_fatal || job.is_last_attempt(policy.attempts);
@@ -315,5 +315,8 @@ impl<R: Rules> Planner<'_, R> {
 
 fn results(finish: &QueueFinish) -> impl Iterator<Item = RequestOp> {
     let results = finish.results.iter();
-    results.map(|result| put(&result.key, result.value.clone(), 0))
+    results.map(|result| match result.is_delete {
+        true => delete(&result.key),
+        false => put(&result.key, result.value.clone(), 0),
+    })
 }

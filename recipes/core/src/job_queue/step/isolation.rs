@@ -101,11 +101,14 @@ fn workers(view: &impl View, lease: i64) -> u64 {
     view.workers().iter().filter(|it| **it != lease).count() as u64 + 1
 }
 
-/// Returns the first parked suspect whose tenant is below its limit.
+/// Returns the first parked suspect whose tenant may get a claim.
 pub(super) fn next_parked(view: &impl View, keys: &Keys) -> Option<Candidate> {
     let limit = view.policy().tenant_concurrency.map_or(u64::MAX, u64::from);
     let mut parked = view.parked().take(PROMOTE_MAX);
-    let id = parked.find(|id| view.claims_of_tenant(Tags::of(id).tenant) < limit)?;
+    let id = parked.find(|id| {
+        let tenant = Tags::of(id).tenant;
+        view.claims_of_tenant(tenant) < limit && !view.is_held_back(tenant)
+    })?;
     Some(Candidate {
         id: id.to_owned(),
         key: keys.later(PARKED, id),

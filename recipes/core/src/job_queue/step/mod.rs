@@ -7,7 +7,6 @@
 //! new feature level. That includes the rules that the planner shares with portable clients: keys, ids, metadata, policy and
 //! backoff. A golden test in the state machine pins them. Older log entries follow older [`Rules`].
 
-mod backpressure;
 mod claim;
 mod completion;
 mod dedup;
@@ -21,22 +20,26 @@ mod run;
 mod sets;
 mod supersession;
 mod trials;
+mod uniqueness;
 mod view;
 
 use std::marker::PhantomData;
 
 use baton_proto::etcdserverpb::TxnRequest;
 use baton_proto::log::queue_finish::Action;
-use baton_proto::log::{QueueClaim, QueueDelivery, QueuePush, QueueStep, QueueStepResult};
+use baton_proto::log::{
+    QueueClaim, QueueDelivery, QueueFinished, QueuePush, QueueStep, QueueStepResult,
+};
 
-pub use backpressure::held_back_by;
 pub use claim::{Outlook, delivered, has_only_excess_suspects, outlook};
 pub use completion::{Completion, overdue_records};
 pub use promotion::PROMOTE_MAX;
 pub use push::{push_op, pushed};
-pub use rules::{Current, RULES_LEVEL, Rules};
+pub use rules::{Current, PREVIOUS_RULES_LEVEL, RULES_LEVEL, Rules};
 pub use run::run_of;
-pub use view::{View, len};
+pub use sets::outcome;
+pub use uniqueness::Origin;
+pub use view::{View, direct_len, len};
 
 use super::keys::Keys;
 use super::{JobEvent, Policy, id};
@@ -83,7 +86,8 @@ pub struct Planner<'a, R = Current> {
     rules: PhantomData<R>,
     step: &'a QueueStep,
     keys: Keys,
-    checks_capacity: bool,
+    /// Set if the step pushes follow-ups.
+    origin: Option<Origin<'a>>,
     phase: Phase,
     result: QueueStepResult,
 }
@@ -116,20 +120,19 @@ impl<'a, R: Rules> Planner<'a, R> {
             rules: PhantomData,
             step,
             keys,
-            checks_capacity: true,
+            origin: None,
             phase,
             result: QueueStepResult::default(),
         })
     }
 
-    /// Returns a planner for the follow-ups of an acknowledgement. The caller checks the queue's capacity, for all follow-ups
-    /// together.
+    /// Returns a planner for the follow-ups of an acknowledgement. It ignores the capacity.
     ///
     /// # Errors
     /// The step is invalid.
-    pub fn for_follow_ups(step: &'a QueueStep) -> Result<Self, InvalidStep> {
+    pub fn for_follow_ups(step: &'a QueueStep, origin: Origin<'a>) -> Result<Self, InvalidStep> {
         Ok(Self {
-            checks_capacity: false,
+            origin: Some(origin),
             ..Self::with_rules(step)?
         })
     }
@@ -164,6 +167,16 @@ impl<'a, R: Rules> Planner<'a, R> {
         &self.result.deliveries
     }
 
+    /// The outcome of each element of the step's `finish`, once they have committed.
+    pub fn finished(&self) -> &[QueueFinished] {
+        &self.result.finished
+    }
+
+    /// Whether the step is empty, so that it only makes the transitions that no call asks for.
+    pub fn is_upkeep(&self) -> bool {
+        self.step.push.is_empty() && self.step.finish.is_empty() && self.step.claims.is_empty()
+    }
+
     /// Plans the next transaction, or returns `None` if the step is complete.
     pub fn plan(&self, view: &impl View) -> Option<Plan> {
         match self.phase {
@@ -172,11 +185,17 @@ impl<'a, R: Rules> Planner<'a, R> {
                 ..Plan::default()
             })),
             Phase::Finish => Some(self.plan_finish(view)),
-            Phase::Promote => Some(Plan {
-                txn: when(Vec::new(), R::promotions(self, view)),
-                next: Phase::Claim(0),
-                ..Plan::default()
-            }),
+            Phase::Promote => {
+                let mut plan = Plan {
+                    txn: when(Vec::new(), R::promotions(self, view)),
+                    next: Phase::Claim(0),
+                    ..Plan::default()
+                };
+                if R::HAS_OUTCOMES {
+                    self.end_sets(view, &mut plan);
+                }
+                Some(plan)
+            }
             Phase::Claim(index) => Some(self.plan_claim(view, self.step.claims.get(index)?, index)),
             Phase::Done => None,
         }
@@ -197,6 +216,15 @@ impl<'a, R: Rules> Planner<'a, R> {
     /// Returns the result of the plans that have committed.
     pub fn into_result(self) -> QueueStepResult {
         self.result
+    }
+
+    /// Returns the queue's policy with a call's limit on attempts, where 0 means none.
+    fn policy(view: &impl View, attempts: u32) -> Policy {
+        let policy = with_attempts(view, attempts);
+        match R::HAS_OUTCOMES {
+            true => policy.with_defaults(),
+            false => policy,
+        }
     }
 
     /// Returns the random number for the job at `index` of a plan (`SplitMix64`).
@@ -248,12 +276,14 @@ fn merge(result: &mut QueueStepResult, part: QueueStepResult) {
         deliveries,
         is_incomplete,
         finished_at,
+        has_key_tags,
     } = part;
     if (now, seed) != (0, 0) {
         (result.now, result.seed) = (now, seed);
     }
     result.finished_at = result.finished_at.max(finished_at);
     result.is_full |= is_full;
+    result.has_key_tags |= has_key_tags;
     result.is_incomplete |= is_incomplete;
     append(&mut result.duplicates, duplicates);
     append(&mut result.finished, finished);
@@ -268,7 +298,7 @@ fn append<T>(list: &mut Vec<T>, more: Vec<T>) {
     }
 }
 
-/// Returns the queue's policy with a call's limit on attempts, where 0 means none.
+/// Like [`Planner::policy`], without the defaults.
 fn with_attempts(view: &impl View, attempts: u32) -> Policy {
     view.policy().with_overrides(Policy {
         attempts: (attempts > 0).then_some(attempts),

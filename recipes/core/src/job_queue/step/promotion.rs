@@ -8,9 +8,9 @@ use baton_proto::etcdserverpb::RequestOp;
 use bytes::Bytes;
 
 use super::isolation::Budget;
-use super::{Planner, Rules, View, backpressure, sets};
+use super::{Planner, Rules, View, sets};
 use crate::job_queue::policy::PARKED;
-use crate::job_queue::{Dir, JobMetadata, Keys, Tags};
+use crate::job_queue::{Dir, JobMetadata, Keys};
 use crate::txn::{delete, put};
 
 /// Maximum number of transitions of each kind in one step.
@@ -29,7 +29,7 @@ impl<R: Rules> Planner<'_, R> {
     /// Returns the operations of these transitions.
     pub fn promotions(&self, view: &impl View) -> Vec<RequestOp> {
         let (step, keys, mut ops) = (self.step, &self.keys, Vec::new());
-        let is_upkeep = step.push.is_empty() && step.finish.is_empty() && step.claims.is_empty();
+        let is_upkeep = self.is_upkeep();
         if is_upkeep || !step.claims.is_empty() {
             ops.extend(
                 self.due(view)
@@ -38,10 +38,7 @@ impl<R: Rules> Planner<'_, R> {
                     .flatten(),
             );
         }
-        for id in view.unblocked().take(PROMOTE_MAX) {
-            ops.extend(self.make_available(view, id, &keys.waiting(id)));
-            ops.push(delete(&keys.open_set(Tags::of(id).after)));
-        }
+        ops.extend(self.release_waiting(view));
         if R::HAS_PIPELINES {
             for ended in view.ended_predecessors().take(PROMOTE_MAX) {
                 ops.extend(self.release_successor(view, ended));
@@ -62,9 +59,7 @@ impl<R: Rules> Planner<'_, R> {
     /// Adds the transitions that are too rare to look for in every step.
     fn upkeep(&self, view: &impl View, ops: &mut Vec<RequestOp>) {
         ops.extend(sets::expired(view, &self.keys, self.step.now, PROMOTE_MAX));
-        if R::HAS_PIPELINES {
-            ops.extend(backpressure::relieved(view, &self.keys));
-        }
+        ops.extend(view.lifted_holds().iter().map(delete));
         // Clients of earlier releases discard a dead job without this key.
         if view.count(Dir::Dead) == 0 {
             ops.extend(clear(view, Dir::DeadKey));

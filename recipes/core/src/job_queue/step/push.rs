@@ -6,7 +6,7 @@ use baton_proto::etcdserverpb::RequestOp;
 use baton_proto::log::{QueueDuplicate, QueuePush, QueueStep, QueueStepResult};
 use baton_proto::v1::{self as pb, OnDuplicate};
 
-use super::view::len;
+use super::view::{direct_len, len};
 use super::{Phase, Plan, Planner, Rules, View, sets};
 use crate::job_queue::{
     Dir, JobEvent, JobMetadata, JobOptions, Keys, NewJob, Policy, Relations, Tags, id,
@@ -28,6 +28,7 @@ impl From<NewJob> for QueuePush {
             part_of: job.metadata.relations.part_of.unwrap_or_default(),
             after: job.metadata.relations.after.unwrap_or_default(),
             allows_empty_set: job.allows_empty_set,
+            allows_dead_parts: job.metadata.relations.allows_dead_parts,
         }
     }
 }
@@ -39,7 +40,7 @@ fn new_job(job: &QueuePush) -> NewJob {
         priority: priority(job.priority),
         due: (job.due > 0).then_some(job.due),
         metadata: JobMetadata {
-            relations: Relations::new(&job.tenant, &job.part_of, &job.after),
+            relations: Relations::new(&job.tenant, &job.part_of, &job.after, job.allows_dead_parts),
             group: text(&job.group),
             key: text(&job.key),
             options: JobOptions {
@@ -55,8 +56,24 @@ fn new_job(job: &QueuePush) -> NewJob {
     }
 }
 
+/// Returns the tags of a job's relations.
 pub(super) fn tags(job: &QueuePush) -> Tags {
-    Tags::of_names([&job.tenant, &job.part_of, &job.after])
+    Tags {
+        allows_dead_parts: job.allows_dead_parts,
+        ..Tags::of_names([&job.tenant, &job.part_of, &job.after])
+    }
+}
+
+/// Returns all tags of a job's ID. Earlier rules have only those of its relations.
+pub(super) fn id_tags(job: &QueuePush, has_key_tags: bool, is_follow_up: bool) -> Tags {
+    match has_key_tags {
+        true => Tags {
+            is_follow_up,
+            key: Tags::hash(&job.key),
+            ..tags(job)
+        },
+        false => tags(job),
+    }
 }
 
 fn on_duplicate(job: &QueuePush) -> OnDuplicate {
@@ -112,10 +129,9 @@ fn job_id((priority, tags): (u16, Tags), now: u64, seed: u64, index: usize, len:
     }
 }
 
-fn id_in(step: &QueueStep, index: usize) -> String {
-    let job = &step.push[index];
+fn id_in(step: &QueueStep, index: usize, tags: Tags) -> String {
     job_id(
-        (priority(job.priority), tags(job)),
+        (priority(step.push[index].priority), tags),
         step.now,
         step.seed,
         index,
@@ -125,7 +141,8 @@ fn id_in(step: &QueueStep, index: usize) -> String {
 
 /// Returns the operation that pushes the job at `index` of a valid step, if no earlier job of the step affects it.
 pub fn push_op(keys: &Keys, step: &QueueStep, index: usize) -> RequestOp {
-    new_job(&step.push[index]).push(keys, &id_in(step, index), false)
+    let job = &step.push[index];
+    new_job(job).push(keys, &id_in(step, index, tags(job)), false)
 }
 
 /// Returns the response for each job of a push that was not refused, given its priority and tags.
@@ -134,7 +151,10 @@ pub fn pushed(
     result: &QueueStepResult,
 ) -> Vec<pb::PushJobResponse> {
     let (mut duplicates, len) = (result.duplicates.iter().peekable(), jobs.len());
-    let responses = jobs.enumerate().map(|(index, job)| {
+    let responses = jobs.enumerate().map(|(index, mut job)| {
+        if !result.has_key_tags {
+            job.1.key = 0;
+        }
         let duplicate = duplicates.next_if(|duplicate| duplicate.index as usize == index);
         pb::PushJobResponse {
             id: match duplicate {
@@ -156,7 +176,8 @@ impl<R: Rules> Planner<'_, R> {
             ..Plan::default()
         };
         (plan.result.now, plan.result.seed) = (step.now, step.seed);
-        if self.checks_capacity && !self.has_room(view) {
+        plan.result.has_key_tags = R::HAS_OUTCOMES;
+        if self.origin.is_none() && !self.has_room(view) {
             plan.result.is_full = true;
             plan.next = Phase::Done;
             return Ok(plan);
@@ -166,14 +187,26 @@ impl<R: Rules> Planner<'_, R> {
         let mut groups: BTreeMap<&str, (usize, u32)> = BTreeMap::new();
         let (overriding, mut delayed, mut named) = (overriding(step), 0, sets::Named::new());
         for (index, job) in step.push.iter().enumerate() {
-            let id = id_in(step, index);
+            let id = id_in(
+                step,
+                index,
+                id_tags(job, R::HAS_OUTCOMES, self.origin.is_some()),
+            );
             let other = overriding.get(job.key.as_str());
             let mode = other.map_or(OnDuplicate::Skip, |other| on_duplicate(other));
-            let mut predecessor = None;
+            let (mut predecessor, mut replaces_dead_part) = (None, false);
             let mut existing = ids_by_key.get(job.key.as_str()).cloned();
             if !job.key.is_empty() && existing.is_none() {
+                let holder = self.holder(view, &job.key);
+                if holder.is_none()
+                    && let Some(id) = self.completed_duplicate(view, job, mode, &named)
+                {
+                    let index = index as u32;
+                    plan.result.duplicates.push(QueueDuplicate { index, id });
+                    continue;
+                }
                 self.limit_delayed(job, mode, &mut delayed, &mut plan);
-                match (self.holder(view, &job.key), other) {
+                match (holder, other) {
                     (Some(holder), _)
                         if self.needs_successor(view, &holder, mode)
                             || self.would_miss_parts(view, job, &holder, &named) =>
@@ -194,7 +227,9 @@ impl<R: Rules> Planner<'_, R> {
                 if R::HAS_RELATIONS
                     && let Some(id) = ids_by_key.get(job.key.as_str())
                 {
-                    let ops = self.supersede_dead(view, &job.key, id, mode == OnDuplicate::Replace);
+                    let ops;
+                    (ops, replaces_dead_part) =
+                        self.supersede_dead(view, &job.key, id, mode == OnDuplicate::Replace);
                     plan.txn.success.extend(ops);
                 }
             }
@@ -208,7 +243,7 @@ impl<R: Rules> Planner<'_, R> {
                 plan.result.duplicates.push(QueueDuplicate { index, id });
                 continue;
             }
-            self.name_set(view, job, &mut named)?;
+            self.name_set(view, job, replaces_dead_part, &mut named)?;
             let previous = groups.get(job.group.as_str()).copied();
             // A group's keys of one revision sort by priority, so a more urgent job would overtake its predecessor.
             if previous
@@ -236,7 +271,7 @@ impl<R: Rules> Planner<'_, R> {
                 None => ops.push(new.push(&self.keys, &id, is_blocked)),
             }
         }
-        plan.txn.success.extend(self.open_sets(view, named));
+        self.update_sets(view, named, &mut plan);
         Ok(plan)
     }
 
@@ -260,28 +295,37 @@ impl<R: Rules> Planner<'_, R> {
     pub fn added(&self, view: &impl View) -> u64 {
         let (overriding, mut seen) = (overriding(self.step), BTreeSet::new());
         // Reading the holder may take a disk read, which a push that skips duplicates does not need.
-        let is_new = |key: &str| match overriding.get(key) {
+        let is_new = |job: &QueuePush| match overriding.get(job.key.as_str()) {
             Some(job) => self
-                .holder(view, key)
+                .holder(view, &job.key)
                 .is_none_or(|holder| self.needs_successor(view, &holder, on_duplicate(job))),
-            None => view.find(&self.keys.key(Dir::Dedup, key)).is_none(),
+            None => {
+                let completed =
+                    || self.completed_duplicate(view, job, OnDuplicate::Skip, &sets::Named::new());
+                view.find(&self.keys.key(Dir::Dedup, &job.key)).is_none() && completed().is_none()
+            }
         };
         let jobs = self.step.push.iter();
-        let new =
-            jobs.filter(|job| job.key.is_empty() || seen.insert(&job.key) && is_new(&job.key));
+        let new = jobs.filter(|job| job.key.is_empty() || seen.insert(&job.key) && is_new(job));
         new.count() as u64
     }
 
-    /// Whether all jobs fit into the queue.
+    /// Whether all jobs of the call fit into the queue.
     fn has_room(&self, view: &impl View) -> bool {
         let policy = view.policy().with_overrides(Policy {
             capacity: (self.step.capacity > 0).then_some(self.step.capacity),
             ..Policy::default()
         });
-        let Some(capacity) = policy.capacity else {
+        let Some(capacity) = policy.capacity.filter(|_| !self.step.is_admitted) else {
             return true;
         };
         let new = self.added(view);
-        new == 0 || len(view).saturating_add(new) <= capacity
+        let len = if R::HAS_OUTCOMES {
+            direct_len(view)
+        } else {
+            len(view)
+        };
+        // A list that begins with nothing but duplicates was admitted before, and must complete.
+        new == 0 || len.saturating_add(new).saturating_add(self.step.remaining) <= capacity
     }
 }

@@ -11,7 +11,10 @@ use super::{Plan, Planner, View};
 use crate::job_queue::{Disposition, HeldJob};
 
 /// The feature level that introduced the [`Current`] rules, and the value of `QueueStep::rules` that selects them.
-pub const RULES_LEVEL: u32 = 21;
+pub const RULES_LEVEL: u32 = 22;
+
+/// The rules that a member proposes until the cluster has reached [`RULES_LEVEL`].
+pub const PREVIOUS_RULES_LEVEL: u32 = 21;
 
 /// The rules of this release.
 #[derive(Debug)]
@@ -30,9 +33,13 @@ pub trait Rules: Sized {
     /// Whether isolation has a budget.
     const LIMITS_ISOLATION: bool = true;
 
-    /// Whether the rules of feature level 21 apply: backpressure, empty batches, trials of
-    /// suspects, successors that are not polled, and retention that keeps up with completions.
+    /// Whether the rules of feature level 21 apply: empty batches, trials of suspects, successors
+    /// that are not polled, and retention that keeps up with completions.
     const HAS_PIPELINES: bool = true;
+
+    /// Whether the rules of feature level 22 apply: follow-ups that no limit refuses, default
+    /// attempts, the outcome of a set, and uniqueness for a period.
+    const HAS_OUTCOMES: bool = true;
 
     /// See [`Planner::promotions`].
     fn promotions(planner: &Planner<'_, Self>, view: &impl View) -> Vec<RequestOp> {

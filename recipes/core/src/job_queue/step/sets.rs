@@ -1,8 +1,10 @@
-//! Fan-in: the checks of a push, and the key of an open set.
+//! Fan-in: the checks of a push, the keys of a set, and the release of its waiting jobs.
 //!
 //! A set consists of the jobs whose ID has its [tag](Tags). A job that waits for the set is
-//! [promoted](super::promotion) once no part is left. An empty set may have finished or may not
+//! released once no part is left. An empty set may have finished or may not
 //! have begun, so the first part *opens* the set with a key, which the waiting job deletes.
+//!
+//! Finished parts leave no key, so the set's total is stored. All other counts are derived.
 
 use std::collections::BTreeMap;
 
@@ -11,15 +13,40 @@ use baton_proto::log::QueuePush;
 use baton_proto::v1::OnDuplicate;
 
 use super::push::tags;
-use super::{Planner, Rules, View};
-use crate::job_queue::{Dir, Keys, Tags};
+use super::{PROMOTE_MAX, Plan, Planner, Rules, View};
+use crate::job_queue::{Dir, Disposition, HeldJob, JobEvent, JobMetadata, Keys, Outcome, Tags};
 use crate::txn::{delete, put};
 
 /// Time after which an open set is forgotten, because its producer has probably failed.
 const OPEN_MS: u64 = 7 * 86_400_000;
 
-/// The sets that a push names, and whether it adds a job that waits for each.
-pub(super) type Named = BTreeMap<u64, bool>;
+/// The sets that a push names, by tag.
+pub(super) type Named = BTreeMap<u64, Additions>;
+
+/// The jobs that a push adds to one set.
+#[derive(Default)]
+pub(super) struct Additions {
+    /// Number of parts, without those that replace a dead part.
+    parts: u64,
+    has_waiter: bool,
+}
+
+/// Returns the state of the set with this tag. A set that earlier rules have begun has no total,
+/// so its finished parts are unknown.
+pub fn outcome(view: &impl View, keys: &Keys, set: u64) -> Outcome {
+    let (parts, dead) = view.parts(set);
+    let total = number(view, &keys.set_total(set)).max(parts);
+    Outcome {
+        total,
+        finished: total - parts,
+        dead,
+    }
+}
+
+fn number(view: &impl View, key: &[u8]) -> u64 {
+    let parse = || str::from_utf8(&view.value(key)?).ok()?.parse().ok();
+    parse().unwrap_or(0)
+}
 
 /// Checks a job whose deduplication key belongs to the job `holder`, which may stand in for it.
 pub(super) fn check_duplicate(
@@ -40,19 +67,18 @@ pub(super) fn check_duplicate(
 
 /// Returns the operations that forget up to `limit` sets that have been open for too long.
 pub(super) fn expired(view: &impl View, keys: &Keys, now: u64, limit: usize) -> Vec<RequestOp> {
-    let opened = |key: &[u8]| str::from_utf8(&view.value(key)?).ok()?.parse().ok();
     let dir = keys.path(Dir::OpenSet, "");
     let oldest = view.oldest(dir.trim_end_matches('/').as_bytes(), limit);
     let expired = oldest
         .iter()
-        .take_while(|key| now.saturating_sub(opened(key).unwrap_or(0)) >= OPEN_MS);
+        .take_while(|key| now.saturating_sub(number(view, key)) >= OPEN_MS);
     expired.map(delete).collect()
 }
 
 impl<R: Rules> Planner<'_, R> {
     /// Whether a set has parts that no released job has waited for.
     fn has_begun(&self, view: &impl View, set: u64) -> bool {
-        view.has_parts(set) || view.find(&self.keys.open_set(set)).is_some()
+        view.parts(set).0 > 0 || view.find(&self.keys.open_set(set)).is_some()
     }
 
     /// Whether the job `holder`, which has the deduplication key of `job`, was released before the
@@ -76,19 +102,26 @@ impl<R: Rules> Planner<'_, R> {
         &self,
         view: &impl View,
         job: &QueuePush,
+        replaces_dead_part: bool,
         named: &mut Named,
     ) -> Result<(), String> {
         let Tags { part_of, after, .. } = tags(job);
-        if part_of != 0 && *named.entry(part_of).or_default() {
-            return Err(format!(
-                "a part of set {:?} follows the job that waits for the set: push that job last",
-                job.part_of
-            ));
+        if part_of != 0 {
+            let set = named.entry(part_of).or_default();
+            if set.has_waiter {
+                return Err(format!(
+                    "a part of set {:?} follows the job that waits for the set: push that job last",
+                    job.part_of
+                ));
+            }
+            set.parts += u64::from(!replaces_dead_part);
         }
-        if after != 0
-            && named.insert(after, true).is_none()
-            && !self.has_begun(view, after)
-            && !(R::HAS_PIPELINES && job.allows_empty_set)
+        if after == 0 {
+            return Ok(());
+        }
+        let is_named = named.contains_key(&after);
+        named.entry(after).or_default().has_waiter = true;
+        if !is_named && !self.has_begun(view, after) && !(R::HAS_PIPELINES && job.allows_empty_set)
         {
             return Err(format!(
                 "after is {:?}, but queue {:?} has no such set: push its parts first, with \
@@ -99,19 +132,82 @@ impl<R: Rules> Planner<'_, R> {
         Ok(())
     }
 
-    /// Returns the operations that open and close the sets of a push.
-    pub(super) fn open_sets(
-        &self,
-        view: &impl View,
-        named: Named,
-    ) -> impl Iterator<Item = RequestOp> {
-        named.into_iter().filter_map(|(set, has_new_waiter)| {
-            let key = self.keys.open_set(set);
-            match (has_new_waiter || view.is_awaited(set), view.find(&key)) {
-                (true, Some(_)) => Some(delete(&key)),
-                (false, None) => Some(put(&key, self.step.now.to_string().into(), 0)),
-                _ => None,
+    /// Adds the operations that open, close and count the sets of a push.
+    pub(super) fn update_sets(&self, view: &impl View, named: Named, plan: &mut Plan) {
+        let (keys, ops) = (&self.keys, &mut plan.txn.success);
+        for (set, added) in named {
+            let key = keys.open_set(set);
+            let (is_open, is_awaited) = (view.find(&key).is_some(), view.is_awaited(set));
+            match (added.has_waiter || is_awaited, is_open) {
+                (true, true) => ops.push(delete(&key)),
+                (false, false) => ops.push(put(&key, self.step.now.to_string().into(), 0)),
+                _ => {}
             }
-        })
+            if !R::HAS_OUTCOMES {
+                continue;
+            }
+            // The keys of an earlier set with this name may not have been deleted yet.
+            let (parts, dead) = view.parts(set);
+            let has_ended = !is_open && !is_awaited && parts == dead && !self.has_staged(view, set);
+            let before = match has_ended {
+                true => {
+                    ops.push(delete(&keys.broken_set(set)));
+                    parts
+                }
+                false => outcome(view, keys, set).total,
+            };
+            let total = before.saturating_add(added.parts).to_string();
+            ops.push(put(&keys.set_total(set), total.into(), 0));
+        }
+    }
+
+    /// Whether an earlier follow-up of this step has added to the set, which no index shows yet.
+    fn has_staged(&self, view: &impl View, set: u64) -> bool {
+        let total = view.find(&self.keys.set_total(set));
+        total.is_some_and(|it| it.mod_revision > view.revision())
+    }
+
+    /// Returns the operations that release the jobs whose set has finished.
+    pub(super) fn release_waiting(&self, view: &impl View) -> Vec<RequestOp> {
+        let (keys, mut ops) = (&self.keys, Vec::new());
+        let by_deaths = view.unblocked_by_deaths().take_while(|_| R::HAS_OUTCOMES);
+        for id in view.unblocked().chain(by_deaths).take(PROMOTE_MAX) {
+            let (entry, set) = (keys.waiting(id), Tags::of(id).after);
+            let mut value = view.value(&entry).unwrap_or_default();
+            if R::HAS_OUTCOMES {
+                if view.find(&keys.broken_set(set)).is_some() {
+                    continue;
+                }
+                let mut metadata = JobMetadata::decode(&value);
+                metadata.relations.outcome = Some(outcome(view, keys, set));
+                value = metadata.encode();
+            }
+            ops.extend([
+                delete(&entry),
+                put(&keys.key(Dir::Item, id), value, 0),
+                delete(&keys.open_set(set)),
+            ]);
+        }
+        ops
+    }
+
+    /// Dead-letters the jobs whose set has lost parts, and deletes the keys of the sets that have ended.
+    pub(super) fn end_sets(&self, view: &impl View, plan: &mut Plan) {
+        let keys = &self.keys;
+        for id in view.stranded().take(PROMOTE_MAX) {
+            let (entry, set) = (keys.waiting(id), Tags::of(id).after);
+            let reason = view.value(&keys.broken_set(set)).unwrap_or_default();
+            let metadata = view.metadata(&entry).unwrap_or_default();
+            let dead = metadata.failed(0, &String::from_utf8_lossy(&reason));
+            let dead = Disposition::Dead(dead.died_at(self.step.now));
+            let job = HeldJob::new(id.to_owned(), view.revision() + 1, None, metadata, None);
+            self.dispose(view, job, dead, vec![delete(&entry)], plan);
+            plan.txn.success.push(delete(&keys.open_set(set)));
+            plan.events.push(JobEvent::DeadLettered);
+        }
+        for set in view.ended_sets().take(PROMOTE_MAX) {
+            let ended = [keys.set_total(set), keys.broken_set(set)];
+            plan.txn.success.extend(ended.iter().map(delete));
+        }
     }
 }

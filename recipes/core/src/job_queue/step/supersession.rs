@@ -57,17 +57,18 @@ impl<R: Rules> Planner<'_, R> {
             .then(|| put(&self.keys.key(Dir::DeadKey, key), id.to_owned().into(), 0))
     }
 
-    /// Returns the operations on the dead job with `key`, when the job `id` gets a new payload.
+    /// Returns the operations on the dead job with `key`, when the job `id` gets a new payload,
+    /// and whether `id` takes its place in a set.
     pub(super) fn supersede_dead(
         &self,
         view: &impl View,
         key: &str,
         id: &str,
         replaces: bool,
-    ) -> Vec<RequestOp> {
+    ) -> (Vec<RequestOp>, bool) {
         let marker = self.keys.key(Dir::DeadKey, key);
         let Some(dead) = view.value(&marker) else {
-            return Vec::new();
+            return (Vec::new(), false);
         };
         let (dead, mut ops) = (String::from_utf8_lossy(&dead), vec![delete(&marker)]);
         let stands_in = match Tags::of(&*dead).part_of {
@@ -75,10 +76,13 @@ impl<R: Rules> Planner<'_, R> {
             // The set then waits for the new part. Another set would finish without its part.
             set => set == Tags::of(id).part_of,
         };
-        match view.pair(self.keys.key(Dir::Dead, &dead)) {
-            Some(_) if stands_in => ops.extend(deletion(&self.keys, &dead)),
-            entry => ops.extend(entry.as_ref().map(supersede_dead)),
+        let entry = view.pair(self.keys.key(Dir::Dead, &dead));
+        let is_deleted = stands_in && entry.is_some();
+        match is_deleted {
+            true => ops.extend(deletion(&self.keys, &dead)),
+            false => ops.extend(entry.as_ref().map(supersede_dead)),
         }
-        ops
+        let is_part = Tags::of(&*dead).part_of != 0;
+        (ops, is_deleted && is_part)
     }
 }

@@ -47,7 +47,7 @@ pub trait View {
     fn waiting_entry(&self, id: &str, hint: &JobMetadata) -> Option<Bytes>;
 
     /// Returns the jobs that can be claimed together, in delivery order: tenants take turns within
-    /// a priority, and none exceeds its limit.
+    /// a priority, and none exceeds its limit or is held back.
     fn available(&self) -> impl Iterator<Item = Candidate>;
 
     /// Returns the keys of the delayed jobs by due time, without parked suspects.
@@ -71,8 +71,14 @@ pub trait View {
     /// Counts the claims of the tenant with this tag. Returns 0 for no tenant.
     fn claims_of_tenant(&self, tenant: u64) -> u64;
 
-    /// Whether the set with this tag has an unfinished part.
-    fn has_parts(&self, set: u64) -> bool;
+    /// Whether backpressure allows the tenant with this tag no claim.
+    fn is_held_back(&self, tenant: u64) -> bool;
+
+    /// Counts the follow-ups that are not dead. Ignores staged writes.
+    fn follow_ups(&self) -> u64;
+
+    /// Counts the unfinished parts of the set with this tag, and the dead ones among them.
+    fn parts(&self, set: u64) -> (u64, u64);
 
     /// Whether a job waits for the set with this tag.
     fn is_awaited(&self, set: u64) -> bool;
@@ -80,11 +86,21 @@ pub trait View {
     /// Returns the IDs of the jobs that wait for a set without parts.
     fn unblocked(&self) -> impl Iterator<Item = &str>;
 
-    /// Returns the queues that the follow-ups of the queue `source` have overfilled at some time.
-    fn overfilled_by(&self, source: &str) -> impl Iterator<Item = &str>;
+    /// Returns the IDs of the jobs that wait for a set with only dead parts, and allow that.
+    fn unblocked_by_deaths(&self) -> impl Iterator<Item = &str>;
 
-    /// Whether the queue with this name has more jobs than its capacity.
-    fn is_over_capacity(&self, queue: &str) -> bool;
+    /// Returns the IDs of the jobs that wait for a set with a key in [`Dir::BrokenSet`].
+    fn stranded(&self) -> impl Iterator<Item = &str>;
+
+    /// Returns the tags of the sets that have ended, but still have a key in [`Dir::SetTotal`] or
+    /// [`Dir::BrokenSet`]. Such a set is neither open nor awaited, and has no live part.
+    fn ended_sets(&self) -> impl Iterator<Item = u64>;
+
+    /// Returns the ID of the job that was completed last among those with this [key tag](crate::job_queue::Tags::key).
+    fn last_completed(&self, key: u64) -> Option<&str>;
+
+    /// Returns keys of backpressure that no longer hold anything back.
+    fn lifted_holds(&self) -> &[Bytes];
 
     /// Returns the IDs of the jobs that have ended, but still have a key in [`Dir::Successor`].
     fn ended_predecessors(&self) -> impl Iterator<Item = &str>;
@@ -108,4 +124,9 @@ pub trait View {
 /// Returns the number of jobs that are not dead.
 pub fn len(view: &impl View) -> u64 {
     view.count(Dir::Job) + view.count(Dir::Body).saturating_sub(view.count(Dir::Dead))
+}
+
+/// Returns the number of directly pushed jobs that are not dead, which the capacity limits.
+pub fn direct_len(view: &impl View) -> u64 {
+    len(view).saturating_sub(view.follow_ups())
 }

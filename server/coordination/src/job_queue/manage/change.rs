@@ -103,7 +103,8 @@ pub async fn purge(
         .iter()
         .map(parse)
         .collect::<Result<Vec<_>, _>>()?;
-    let filter = Filter::new(request.tenant(), request.set());
+    let filter = Filter::parse(request.tenant.as_deref(), request.set.as_deref());
+    let filter = filter.map_err(Local::error)?;
     let start = |keys, until| Bulk::purge_matching(keys, &states, filter, until);
     let purged = bulk(coordinator, caller, &queue, start).await?;
     Ok(pb::PurgeQueueResponse { purged })

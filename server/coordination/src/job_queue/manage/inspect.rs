@@ -1,5 +1,7 @@
 //! The ListQueues, GetQueue, ListJobs and GetJob RPCs.
 
+use std::collections::BTreeMap;
+
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
 use baton_recipes_core::job_queue::Keys;
@@ -51,6 +53,17 @@ pub async fn all_queues(coordinator: &Coordinator) -> Result<Vec<pb::QueueInfo>,
         all.push(info(coordinator, &local, &keys).await?);
     }
     Ok(all)
+}
+
+/// Counts the jobs that the capacity limits, for each of `queues` that has a capacity.
+pub fn direct_jobs(coordinator: &Coordinator, queues: &[pb::QueueInfo]) -> BTreeMap<String, u64> {
+    let count = |info: &pb::QueueInfo| {
+        info.policy?.capacity?;
+        let keys = Keys::new(&info.queue).ok()?;
+        let len = coordinator.core().stale_state().direct_len(&keys);
+        Some((info.queue.clone(), len))
+    };
+    queues.iter().filter_map(count).collect()
 }
 
 /// The ListQueues RPC: returns one page of the queues that the caller may read.

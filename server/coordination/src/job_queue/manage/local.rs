@@ -2,6 +2,7 @@
 
 use baton_proto::etcdserverpb::{TxnRequest, TxnResponse};
 use baton_proto::log::Caller;
+use baton_proto::v1 as pb;
 use baton_recipes_core::job_queue::manage::{ManageError, Reader};
 use baton_recipes_core::job_queue::{Dir, Keys};
 use batond_base::core_thread;
@@ -72,6 +73,12 @@ impl Reader for Local<'_> {
 
     fn is_set_pending(&self, keys: &Keys, set: u64) -> bool {
         self.core.stale_state().is_set_pending(keys, set)
+    }
+
+    fn batch_outcome(&self, keys: &Keys, set: u64) -> Option<pb::BatchOutcome> {
+        let values = self.core.history().view();
+        let outcome = self.core.stale_state().batch_outcome(keys, set, &values);
+        (!values.torn()).then_some(outcome)
     }
 
     fn error(error: ManageError) -> RpcError {

@@ -15,7 +15,7 @@ mod wait;
 use batond_base::background::join_loops;
 
 pub use change::{bulk, cancel, prepare_revival, purge, run_now};
-pub use inspect::{all_queues, get_job, get_queue, list_jobs, list_queues};
+pub use inspect::{all_queues, direct_jobs, get_job, get_queue, list_jobs, list_queues};
 pub(crate) use names::queues;
 pub use settings::{pause, resume, set_policy};
 pub use wait::wait_for_job;

@@ -27,6 +27,8 @@ pub async fn set_policy(
     if let Some(limit) = changes.time_limit_ms {
         coordinator.rpc.check_hold_ttl("time_limit_ms", limit)?;
     }
+    let fields = [("unique_for_ms", changes.unique_for_ms.is_some())];
+    coordinator.check_new_fields(fields).await?;
     let change = async {
         queue.authorize(coordinator, caller)?;
         // The validation depends on the stored policy.

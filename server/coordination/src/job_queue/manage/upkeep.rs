@@ -10,6 +10,7 @@ use super::names::queues;
 use crate::Coordinator;
 use crate::job_queue::Queue;
 use crate::job_queue::queue::{now, read_state};
+use crate::job_queue::step::rules;
 
 /// Time after a due time in which an idle worker's claim saves the leader's step.
 const GRACE: Duration = Duration::from_millis(50);
@@ -49,9 +50,9 @@ pub(super) async fn sweep(coordinator: &Coordinator) {
 impl Queue {
     /// Returns the Unix time in milliseconds at which an empty step has work, or 0 if it has now.
     fn next_upkeep(&self, coordinator: &Coordinator) -> u64 {
-        let now = now(coordinator);
+        let (rules, now) = (rules(coordinator), now(coordinator));
         let time = read_state(coordinator, |state, values| {
-            state.next_queue_upkeep(&self.keys, now, values)
+            state.next_queue_upkeep(&self.keys, rules, now, values)
         });
         time.ok().flatten().unwrap_or(u64::MAX)
     }

@@ -17,7 +17,6 @@ use std::time::Duration;
 
 use baton_proto::log::{Caller, QueueClaim, QueueFinish};
 use baton_proto::v1 as pb;
-use baton_recipes_core::job_queue::Policy;
 use baton_recipes_core::job_queue::policy::BATCH_MAX;
 use tonic::{Code, Response};
 
@@ -25,7 +24,7 @@ use self::state::Poll;
 use super::claim::ClaimedJob;
 use super::finish::Acknowledged;
 use super::idle::Turn;
-use super::queue::Queue;
+use super::queue::{Queue, policy_for_worker};
 use super::visibility::Visibility;
 use crate::Coordinator;
 use crate::common::dedup::{after_partial_effect, without_id};
@@ -160,7 +159,7 @@ impl Poll<'_> {
             session: self.visibility.lease,
             safe_ms: self.visibility.safe_ms(),
             lost: self.acknowledged.lost,
-            policy: (policy != Policy::default()).then(|| policy.into()),
+            policy: policy_for_worker(policy),
             revision: self.acknowledged.revision,
             has_job_options: true,
             has_job_pipelines: true,

@@ -66,7 +66,18 @@ impl Poll<'_> {
         turn: Turn,
     ) -> Result<Vec<ClaimedJob>, RpcError> {
         let (claimed, is_alive) = match turn {
-            Turn::Claim => self.propose(acks).await?,
+            Turn::Claim => {
+                let proposed = self.propose(acks).await;
+                if matches!(proposed, Err(RpcError::NoSpace)) {
+                    let has_claim = self.claim.most > 0;
+                    Box::pin(
+                        self.queue
+                            .postpone_refused(self.coordinator, acks, has_claim),
+                    )
+                    .await;
+                }
+                proposed?
+            }
             Turn::Handoff(handoff) => {
                 let (claimed, is_alive) =
                     tokio::join!(biased; handoff::receive(handoff), self.visibility.renew());

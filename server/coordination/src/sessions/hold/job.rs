@@ -23,7 +23,7 @@ impl Hold {
     ) -> Result<ClaimedJob, RpcError> {
         let (coordinator, lease) = (&self.coordinator, self.session.lease);
         queue.authorize_worker(coordinator, &self.caller)?;
-        if let Some(job) = self.resume_job(queue).await? {
+        if let Some(job) = self.resume_job(queue, attempts).await? {
             return Ok(job);
         }
         let claim = QueueClaim {
@@ -84,12 +84,16 @@ impl Hold {
     }
 
     /// Resumes only the job with the call's fencing token: the session's other jobs belong to other calls.
-    async fn resume_job(&self, queue: &Queue) -> Result<Option<ClaimedJob>, RpcError> {
+    async fn resume_job(
+        &self,
+        queue: &Queue,
+        attempts: u32,
+    ) -> Result<Option<ClaimedJob>, RpcError> {
         if self.resumed <= 0 {
             return Ok(None);
         }
         let coordinator = &self.coordinator;
-        let delivery = queue.claim_of(&self.state(), self.session.lease, self.resumed);
+        let delivery = queue.claim_of(coordinator, self.session.lease, self.resumed, attempts)?;
         let Some(delivery) = delivery else {
             return Ok(None);
         };

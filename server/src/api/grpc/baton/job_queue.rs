@@ -25,10 +25,8 @@ pub(super) async fn push_all(
     caller: &Caller,
     request: pb::PushJobsRequest,
 ) -> Result<pb::PushJobsResponse, RpcError> {
-    let queue = Queue::new(request.queue)?;
-    let jobs = queue
-        .push_all(coordinator, caller, request.jobs, request.capacity)
-        .await?;
+    let queue = Queue::new(request.queue.clone())?;
+    let jobs = queue.push_all(coordinator, caller, request).await?;
     Ok(pb::PushJobsResponse { jobs })
 }
 
@@ -141,7 +139,7 @@ pub(super) async fn acknowledge(
         results: request.results,
         output: request.output,
         follow_ups: request.follow_ups,
-        exceed_capacity: request.exceed_capacity,
+        ..pb::DoneJob::default()
     };
     let lost = queue.acknowledge(coordinator, caller, vec![job]).await?;
     match lost.is_empty() {

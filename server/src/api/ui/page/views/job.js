@@ -77,6 +77,9 @@ const jobFacts = ({ job = {}, ...info }) =>
         Tenant: job.tenant && code(job.tenant),
         "Part of set": job.part_of && code(job.part_of),
         "After set": job.after && code(job.after),
+        Batch:
+            job.batch &&
+            `${number(job.batch.finished)} of ${number(job.batch.total)} parts finished, ${number(job.batch.dead)} dead`,
         "Deduplication key": job.key && code(job.key),
         Worker: info.session ? sessionLink(info.session, info.worker) : escapeText(info.worker),
         "Fencing token": job.fencing_token,

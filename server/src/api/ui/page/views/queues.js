@@ -28,7 +28,9 @@ let initial = { queue: "", state: STATES[0] }
  */
 function jobCount({ stats, policy }, { stat, state }) {
     // Only retained jobs are counted, and a 0 would say that no job has completed.
-    if (state === "COMPLETED" && !stats?.completed) return muted(int(policy?.completed_retention_ms) > 0 ? "None kept" : "Not kept")
+    if (state === "COMPLETED" && !stats?.completed) {
+        return muted(policy?.completed_retention_ms || policy?.unique_for_ms ? "None kept" : "Not kept")
+    }
     return tally(stats?.[stat], state === "DEAD" ? "bad" : undefined)
 }
 
@@ -39,8 +41,7 @@ const oldestAge = ({ oldest_age_ms }) => (oldest_age_ms === undefined ? muted("â
 function status({ queue, paused, stats, held_back_by }) {
     if (paused) return badge("warn", "Paused")
     if (held_back_by) {
-        const why =
-            "This queue's follow-ups have overfilled another queue. Delivery resumes when that queue is within its capacity."
+        const why = "This queue's follow-ups have filled another queue. The tenants whose follow-ups wait there are held back."
         return h("span", null, badge("warn", "Held back", why), " by ", nameLink("queue", held_back_by))
     }
     const problem = problemsAt("queue", queue).find(problem => problem.kind !== "DEAD_JOBS")
@@ -141,6 +142,8 @@ const tenantTable = tenants =>
 const setTable = (queue, sets) =>
     table("Awaited sets", sets, set => set.name, [
         { title: "Set", class: "name", cell: set => code(set.name) },
+        { title: "Parts", class: "number", cell: set => tally(set.total) },
+        { title: "Finished", class: "number", cell: set => tally(set.finished) },
         { title: "Parts left", class: "number", cell: set => tally(set.parts) },
         {
             title: "Dead parts",

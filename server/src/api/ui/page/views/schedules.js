@@ -124,7 +124,7 @@ function reviveRunButton(queue, id) {
 
 /** @param {pb.ScheduleInfo} info */
 function scheduleActions({ schedule = {}, last_run: run }) {
-    const { queue, name, text, data, priority } = schedule
+    const { queue, name, text, data, priority, tenant, attempts } = schedule
     const job = run?.result === "FAILED" && run.job
     return [
         queue && job && reviveRunButton(queue, job),
@@ -132,7 +132,10 @@ function scheduleActions({ schedule = {}, last_run: run }) {
             dialogButton("Run now", {
                 title: `Run ${escapeText(name)} now?`,
                 text: "One extra job is pushed, whatever the overlap policy. The job does not count as a run of the schedule.",
-                run: async () => `Pushed job ${(await call("/v1/queue/push", { queue, text, data, priority })).id}.`,
+                async run() {
+                    const { id } = await call("/v1/queue/push", { queue, text, data, priority, tenant, attempts })
+                    return `Pushed job ${id}.`
+                },
             }),
         pauseButton(schedule),
         dialogButton("Delete", {
@@ -174,6 +177,9 @@ function scheduleDetails(info) {
             "Time zone": escapeText(schedule.time_zone) || "UTC",
             "Next run": nextRun(info),
             "Missed ticks": queue && MISSED[schedule.missed ?? "SKIP"],
+            Tenant: schedule.tenant && code(schedule.tenant),
+            "Deduplication key": schedule.key && code(schedule.key),
+            Attempts: !!schedule.attempts && number(schedule.attempts),
             Overlap: queue && OVERLAP[schedule.overlap ?? "ALLOW"],
             Priority: schedule.priority,
         }),
