@@ -29,7 +29,7 @@ async fn push(baton: &mut BatonClient<Channel>, jobs: &[pb::NewJob]) -> Vec<pb::
     let request = pb::PushJobsRequest {
         queue: queue(),
         jobs: jobs.to_vec(),
-        capacity: 0,
+        ..pb::PushJobsRequest::default()
     };
     let pushed = baton.push_jobs(request).await.expect("push");
     pushed.into_inner().jobs
@@ -67,6 +67,7 @@ fn done(job: &pb::Job) -> pb::DoneJob {
     let result = pb::JobResult {
         key: format!("sent/{}", job.id),
         content: Some(job_result::Content::Text("yes".to_owned())),
+        delete: false,
     };
     pb::DoneJob {
         id: job.id.clone(),

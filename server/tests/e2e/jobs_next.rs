@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::idempotency::post_with_id;
 use crate::support::http::post;
-use crate::support::{Fixture, grant, revoke, until_queue_len};
+use crate::support::{Fixture, grant, requests, revoke, until_queue_len};
 
 pub const WORKERS: &str = "baton.recipes/queue/q/line";
 /// A visibility timeout or wait that does not end during a test.
@@ -210,4 +210,19 @@ async fn an_extended_job_outlives_the_session_that_claimed_it() {
     let done = json!({"jobs": [claim(&taken, 0), claim(&taken, 1)]});
     let done = call(member, "acknowledge-all", done).await;
     assert_eq!(done["lost"], json!([taken["jobs"][1]["id"]]));
+}
+
+#[tokio::test]
+async fn a_result_can_delete_a_key() {
+    let fixture = Fixture::of(1).await;
+    let (member, client) = (&fixture.cluster.members[0], fixture.client());
+    client.put("pending", "1").await.expect("a put");
+    push(member, &["a"]).await;
+    let mut done = claim(&call(member, "take", json!({})).await, 0);
+    done["results"] = json!([{"key": "pending", "delete": true, "text": "2"}]);
+    assert_eq!(try_call(member, "acknowledge", done.clone()).await.0, 400);
+    done["results"] = json!([{"key": "pending", "delete": true}]);
+    call(member, "acknowledge", done).await;
+    let found = client.kv().range(requests::get("pending")).await;
+    assert_eq!(found.expect("a response").into_inner().kvs, []);
 }

@@ -29,6 +29,45 @@ async fn a_failed_job_gets_the_stored_backoff_and_attempts() {
 }
 
 #[tokio::test]
+async fn every_interface_has_the_default_attempts() {
+    let fixture = Fixture::of(1).await;
+    let member = &fixture.cluster.members[0];
+    push(member, &["a", "b", "c"]).await;
+    for name in ["take", "next"] {
+        let taken = call(member, name, json!({})).await;
+        assert_eq!(taken["jobs"][0]["max_attempts"], 25, "{name}");
+    }
+    let mut worker = Call::of(fixture.client(), job("q")).await;
+    assert_eq!(worker.held().await.job.expect("a job").max_attempts, 25);
+}
+
+#[tokio::test]
+async fn zero_attempts_mean_no_limit_even_to_a_worker_of_the_previous_release() {
+    let fixture = with_policy(json!({"attempts": 0})).await;
+    let member = &fixture.cluster.members[0];
+    assert_eq!(
+        call(member, "get", json!({})).await["policy"],
+        json!({"attempts": 0})
+    );
+    push(member, &["a"]).await;
+    let taken = call(member, "next", json!({})).await;
+    assert_eq!(taken["jobs"][0]["max_attempts"], Value::Null);
+    assert_eq!(taken["policy"]["attempts"], u32::MAX);
+}
+
+#[tokio::test]
+async fn a_manual_acknowledgement_exceeds_the_capacity_and_leaves_room_for_pushes() {
+    let fixture = with_policy(json!({"capacity": 1})).await;
+    let member = &fixture.cluster.members[0];
+    push(member, &["a"]).await;
+    let mut done = claim(&call(member, "take", json!({})).await, 0);
+    done["follow_ups"] = json!([{"job": {}}, {"job": {}}]);
+    call(member, "acknowledge", done).await;
+    push(member, &["b"]).await;
+    assert_eq!(try_call(member, "push", json!({})).await.0, 429);
+}
+
+#[tokio::test]
 async fn a_batch_beyond_the_stored_capacity_pushes_nothing() {
     let fixture = with_policy(json!({"capacity": 10_001})).await;
     let member = &fixture.cluster.members[0];

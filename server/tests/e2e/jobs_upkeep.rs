@@ -3,10 +3,10 @@
 use baton_test_cluster::process::Member;
 use serde_json::{Value, json};
 
-use crate::jobs_next::{HOUR_MS, call, claim, push, try_call};
+use crate::jobs_next::{HOUR_MS, call, claim};
 use crate::support::{Fixture, until};
 
-async fn until_stats(member: &Member, expected: Value) {
+pub async fn until_stats(member: &Member, expected: Value) {
     let matches = async || call(member, "stats", json!({})).await == expected;
     until(&expected.to_string(), matches).await;
 }
@@ -34,21 +34,20 @@ async fn cancelling_the_last_part_releases_the_waiting_job_without_a_worker() {
 }
 
 #[tokio::test]
-async fn an_acknowledgement_that_a_full_queue_refuses_extends_the_time_limit() {
-    // The server extends a limit only in its last 10 s.
-    const LIMIT_MS: u64 = 9900;
+async fn a_key_is_free_again_once_its_period_of_uniqueness_has_passed() {
     let fixture = Fixture::of(1).await;
     let member = &fixture.cluster.members[0];
-    call(member, "policy", json!({"policy": {"capacity": 2}})).await;
-    call(member, "push", json!({"time_limit_ms": LIMIT_MS})).await;
-    push(member, &["backlog"]).await;
-    let mut done = claim(
-        &call(member, "take", json!({"time_limit_ms": HOUR_MS})).await,
-        0,
+    let unique_for = |ms| json!({"policy": {"unique_for_ms": ms}});
+    call(member, "policy", unique_for(HOUR_MS)).await;
+    let first = call(member, "push", json!({"key": "k"})).await;
+    let done = claim(&call(member, "take", json!({})).await, 0);
+    call(member, "acknowledge", done).await;
+    let repeated = call(member, "push", json!({"key": "k"})).await;
+    assert_eq!(repeated, json!({"id": first["id"], "existed": true}));
+    call(member, "policy", unique_for(1)).await;
+    until_stats(member, json!({})).await;
+    assert_ne!(
+        call(member, "push", json!({"key": "k"})).await["id"],
+        first["id"]
     );
-    done["follow_ups"] = json!([{"job": {}}, {"job": {}}]);
-    assert_eq!(try_call(member, "acknowledge", done.clone()).await.0, 429);
-    let info = call(member, "job", json!({"id": done["id"]})).await;
-    let left = info["time_left_ms"].as_str().and_then(|it| it.parse().ok());
-    assert!(left > Some(LIMIT_MS), "{info}");
 }

@@ -31,6 +31,7 @@ mod http_endpoints;
 mod idempotency;
 mod inspection;
 mod jobs;
+mod jobs_batches;
 mod jobs_long_polls;
 mod jobs_next;
 mod jobs_policy;

@@ -207,3 +207,35 @@ async fn an_alarm_that_an_operator_raised_stays() {
     tokio::time::sleep(std::time::Duration::from_millis(4500)).await;
     assert!(has_alarm(&client).await);
 }
+
+/// Fills the store behind one job, and returns the acknowledgement of that job with two follow-ups.
+async fn claim_in_a_full_store(member: &Member, payload: String) -> Value {
+    queue(member, "push", json!({"queue": "q", "text": payload})).await;
+    while overwrite(&member.client()).await.is_ok() {}
+    let taken = queue(member, "take", json!({"queue": "q"})).await;
+    let mut done = crate::jobs_next::claim(&taken, 0);
+    done["queue"] = "q".into();
+    done["follow_ups"] = json!([{"job": {}}, {"job": {}}]);
+    done
+}
+
+#[tokio::test]
+async fn an_acknowledgement_that_frees_space_commits_in_a_full_store() {
+    let cluster = start(&[KEEP_ALL]).await;
+    let member = &cluster.members[0];
+    let done = claim_in_a_full_store(member, "x".repeat(20_000)).await;
+    assert_eq!(queue(member, "acknowledge", done).await, json!({}));
+}
+
+#[tokio::test]
+async fn an_acknowledgement_that_a_full_store_refuses_costs_no_attempt() {
+    let cluster = start(&[KEEP_ALL]).await;
+    let member = &cluster.members[0];
+    let done = claim_in_a_full_store(member, String::new()).await;
+    let job = json!({"queue": "q", "id": done["id"]});
+    let refusal = queue(member, "acknowledge", done).await;
+    assert!(refusal.to_string().contains(NO_SPACE), "{refusal}");
+    let info = queue(member, "job", job).await;
+    assert_eq!(info["state"], "DELAYED");
+    assert_eq!(info["job"]["attempt"], Value::Null);
+}

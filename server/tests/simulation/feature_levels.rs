@@ -6,8 +6,8 @@ use baton_proto::etcdserverpb::auth_client::AuthClient;
 use baton_proto::etcdserverpb::cluster_client::ClusterClient;
 use baton_proto::etcdserverpb::kv_client::KvClient;
 use baton_proto::etcdserverpb::{self as pb, LeaseGrantRequest};
-use baton_proto::v1::GetCapabilitiesRequest;
 use baton_proto::v1::baton_client::BatonClient;
+use baton_proto::v1::{self, GetCapabilitiesRequest};
 use batond_base::feature_level::{FLOOR, LEVEL};
 use batond_replication::core::proposal::INTERNAL_CALLER;
 use tokio::time::sleep;
@@ -123,6 +123,59 @@ fn the_capabilities_name_the_release_of_the_oldest_member() {
             (found.feature_level, &*found.cluster_version),
             (21, "0.1.5")
         );
+    });
+}
+
+#[test]
+fn jobs_keep_the_previous_rules_until_the_last_member_is_upgraded() {
+    with_cluster(1, async |cluster| {
+        cluster.publish_all().await;
+        let mut client = BatonClient::new(services(&cluster, 2));
+        for (level, max_attempts) in [(FLOOR, 0), (LEVEL, 25)] {
+            publish_level(&cluster, 2, level).await;
+            let queue = || level.to_string();
+            let push = v1::PushJobRequest {
+                queue: queue(),
+                ..Default::default()
+            };
+            client.push_job(push).await.unwrap();
+            let take = v1::TakeJobsRequest {
+                queue: queue(),
+                ..Default::default()
+            };
+            let taken = client.take_jobs(take).await.unwrap();
+            assert_eq!(taken.get_ref().jobs[0].max_attempts, max_attempts);
+        }
+    });
+}
+
+#[test]
+fn a_setting_that_the_previous_release_would_drop_is_refused() {
+    with_cluster(1, async |cluster| {
+        cluster.publish_all().await;
+        publish_level(&cluster, 2, FLOOR).await;
+        let mut client = BatonClient::new(services(&cluster, 2));
+        let policy = v1::SetQueuePolicyRequest {
+            queue: "q".to_owned(),
+            policy: Some(v1::QueuePolicy {
+                unique_for_ms: Some(1),
+                ..Default::default()
+            }),
+            ..Default::default()
+        };
+        let refusal = client.set_queue_policy(policy).await.unwrap_err();
+        assert!(refusal.message().contains("`unique_for_ms`"), "{refusal}");
+        let schedule = Some(v1::Schedule {
+            queue: "q".to_owned(),
+            name: "s".to_owned(),
+            tenant: "acme".to_owned(),
+            ..Default::default()
+        });
+        let refusal = client
+            .set_schedule(v1::SetScheduleRequest { schedule })
+            .await
+            .unwrap_err();
+        assert!(refusal.message().contains("`tenant`"), "{refusal}");
     });
 }
 

@@ -11,9 +11,10 @@ use baton_proto::etcdserverpb::{AlarmRequest, AlarmType, PutRequest};
 use baton_proto::v1 as pb;
 use baton_proto::v1::schedule::{Missed, Overlap};
 use baton_proto::v1::schedule_run::Result as RunResult;
-use baton_recipes_core::cron::schedule::{Keys, Stored};
+use baton_recipes_core::cron::schedule::{Keys, Spec, Stored};
 use baton_recipes_core::job_queue::Policy;
 use bytes::Bytes;
+use prost::Message;
 
 use self::scenario::{START, World, schedule, with_world};
 
@@ -96,14 +97,15 @@ fn a_clock_that_steps_back_repeats_no_tick_and_is_reported() {
 #[test]
 fn missed_ticks_follow_the_policy() {
     for (missed, ticks) in [
-        (Missed::Skip, &[][..]),
-        (Missed::Last, &[180]),
-        (Missed::All, &[60, 120, 180]),
+        (Some(Missed::Skip), &[][..]),
+        (None, &[180]),
+        (Some(Missed::Last), &[180]),
+        (Some(Missed::All), &[60, 120, 180]),
     ] {
         with_world(1, |world| async move {
             world
                 .set(pb::Schedule {
-                    missed: missed.into(),
+                    missed: missed.map(Into::into),
                     ..schedule("* * * * *")
                 })
                 .await;
@@ -201,7 +203,7 @@ fn a_hung_sdk_worker_is_reported_but_not_a_poller_that_keeps_its_claim() {
 fn a_pause_survives_a_set_and_its_ticks_are_not_caught_up() {
     with_world(1, |world| async move {
         let every_second = pb::Schedule {
-            missed: Missed::All.into(),
+            missed: Some(Missed::All.into()),
             ..schedule("* * * * * *")
         };
         let pause = |paused| pb::Schedule {
@@ -220,31 +222,50 @@ fn a_pause_survives_a_set_and_its_ticks_are_not_caught_up() {
 }
 
 #[test]
-fn a_full_queue_is_reported_and_delays_the_tick() {
+fn a_full_queue_accepts_a_tick() {
     with_world(1, |world| async move {
-        let capacity = |capacity| {
-            Policy {
-                capacity: Some(capacity),
-                ..Policy::default()
-            }
-            .encode()
+        let policy = Policy {
+            capacity: Some(1),
+            ..Policy::default()
         };
-        world.put(keys("s").queue.policy(), capacity(1)).await;
+        world.put(keys("s").queue.policy(), policy.encode()).await;
+        world.set(schedule("*/2 * * * * *")).await;
+        world.until(4).await;
+        assert_eq!(world.ticks(), [2, 4]);
+    });
+}
+
+#[test]
+fn a_schedule_of_the_previous_release_keeps_skipping_missed_ticks() {
+    with_world(1, |world| async move {
+        let spec = Spec {
+            schedule: schedule("@hourly"),
+            since: START,
+        };
+        world.put(keys("s").spec(), spec.encode_to_vec()).await;
+        let info = world.set(schedule("@hourly")).await;
+        assert_eq!(info.schedule.unwrap().missed, Some(Missed::Skip.into()));
+    });
+}
+
+#[test]
+fn a_tick_has_the_tenant_key_and_attempts_of_its_schedule() {
+    with_world(1, |world| async move {
         world
             .set(pb::Schedule {
-                missed: Missed::All.into(),
-                ..schedule("*/2 * * * * *")
+                tenant: "acme".to_owned(),
+                key: "report".to_owned(),
+                attempts: 3,
+                ..schedule("* * * * * *")
             })
             .await;
-        world.until(4).await;
-        assert!(world.info().await.problem.contains("is full"));
-        assert_eq!(world.ticks(), [2]);
-        world.put(keys("s").queue.policy(), capacity(10)).await;
-        world.until(6).await;
-        assert_eq!(
-            (world.ticks(), world.info().await.problem),
-            (vec![2, 4, 6], String::new())
-        );
+        world.until(2).await;
+        let taken = world.take().await;
+        let jobs = taken.get_ref().jobs.iter();
+        let jobs: Vec<_> = jobs
+            .map(|it| (&*it.tenant, &*it.key, it.max_attempts))
+            .collect();
+        assert_eq!(jobs, [("acme", "report", 3)]);
     });
 }
 

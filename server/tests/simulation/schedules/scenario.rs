@@ -107,7 +107,7 @@ pub fn each_tick_pushes_one_job_across_leader_changes(seed: u64) -> bool {
     with_world(seed, |world| async move {
         world
             .set(pb::Schedule {
-                missed: Missed::All.into(),
+                missed: Some(Missed::All.into()),
                 ..schedule("*/2 * * * * *")
             })
             .await;
