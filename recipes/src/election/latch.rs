@@ -25,7 +25,9 @@ impl Election {
         let health = self.baton.health_reporter();
         let _health = health.clone();
         self.baton.spawn(async move {
-            let lead = |leadership| publish(leadership, publisher.clone());
+            // The channel closes only after the result is known.
+            let sender = publisher.clone();
+            let lead = async move |leadership| publish(leadership, sender.clone()).await;
             let result = tokio::select! {
                 biased;
                 _ = stopped => None,

@@ -197,6 +197,9 @@ async fn resume_or_resign(hold: Hold) -> Next {
         if let Ok(resumed) = hold.resumed().await {
             return Next::Resume(resumed);
         }
+    } else if hold.grant.ended().now() == Some(LossReason::Released) {
+        // A new candidate in the queue would make a delayed handover fail.
+        hold.released().await;
     } else if hold.grant.ended().now() == Some(LossReason::MaxHold) {
         // Work that has only asked a latch whether it leads gets the margin.
         sleep(hold.grant.session().shared().margin).await;

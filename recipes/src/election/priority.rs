@@ -159,6 +159,7 @@ impl Campaign {
         if let Err(Error::TimedOut { .. }) = led {
             self.request.session.shared().live().await?;
             candidacy.release().await?;
+            return led;
         }
         let leadership = led?;
         // Otherwise the leader would also be listed as a waiting candidate.

@@ -251,6 +251,7 @@ impl Grant {
     /// Runs `work` on Tokio's blocking pool. The hold [is not released](Self#work-delays-the-release)
     /// until `work` returns, even if the caller is cancelled. Nothing can interrupt `work`, so give
     /// a long loop a clone of the grant, and check [`is_held`](Self::is_held).
+    #[allow(clippy::disallowed_methods, reason = "only applications call this")]
     pub fn spawn_blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,

@@ -156,6 +156,17 @@ impl Hold {
         self.users.tenure.closed().await;
     }
 
+    /// Waits for a release or handover that has begun, until the session ends or shuts down.
+    pub(crate) async fn released(&self) {
+        let shared = self.grant.session().shared();
+        tokio::select! {
+            biased;
+            () = self.interest.released() => {}
+            _ = shared.lost() => {}
+            _ = shared.interrupted(self.grant.enclosing(), true) => {}
+        }
+    }
+
     /// See [`Acquire::with`](crate::Acquire::with). Inside, waiting for `locks` is a deadlock.
     pub(super) async fn run<F: Future>(
         self,

@@ -251,11 +251,6 @@ impl Baton {
         }
     }
 
-    /// Like [`session`](Self::session), but waits through any outage.
-    pub(crate) async fn next_session(&self) -> Result<Session, Error> {
-        self.persist(|session| async { Ok(session) }).await
-    }
-
     /// Runs a cancel-safe `wait`. If its session ends, runs it again with the next one, however
     /// long that takes. Fails in an outage only if it cannot open the first session.
     pub(crate) async fn rejoin<F, T>(&self, mut wait: impl FnMut(Session) -> F) -> Result<T, Error>

@@ -43,7 +43,10 @@ impl HealthReporter {
 impl Context {
     pub(crate) fn health_reporter(&self) -> HealthReporter {
         let (failure, mut all) = (Arc::default(), self.thread.failures.0.lock());
-        all.retain(|it| it.strong_count() > 0);
+        // Amortized cleanup.
+        if all.len() == all.capacity() {
+            all.retain(|it| it.strong_count() > 0);
+        }
         all.push(Arc::downgrade(&failure));
         HealthReporter(failure)
     }

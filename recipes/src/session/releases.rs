@@ -29,6 +29,13 @@ pub(crate) struct Interest {
     task: Task,
 }
 
+impl Interest {
+    /// Resolves when the hold's keys are gone. Cancel safe.
+    pub(crate) async fn released(&self) {
+        let _ = self.task.clone().changed().await;
+    }
+}
+
 impl Drop for Interest {
     fn drop(&mut self) {
         if !is_running(&self.task) {

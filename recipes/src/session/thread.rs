@@ -50,3 +50,19 @@ impl Thread {
         (thread, client)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_thread_ends_with_the_last_clone_of_its_client() {
+        let (thread, client) = Thread::start(&Client::new(["unused.invalid:1"]).unwrap());
+        let clone = client.clone();
+        drop(client);
+        let task = thread.runtime.spawn(std::future::pending::<()>());
+        thread.runtime.spawn(async {}).await.unwrap();
+        drop(clone);
+        assert!(task.await.unwrap_err().is_cancelled());
+    }
+}
