@@ -1,23 +1,23 @@
 package baton
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
-// hungAfter is the time that a handler has to return after its time limit or the cancellation of its job.
-const hungAfter = 2 * time.Second
-
-// attempt is one run of a job. It occupies a slot of its worker until the outcome is reported and the handler has returned.
+// attempt is one run of a job. It occupies a slot of its worker until the outcome is reported and
+// the handler has returned, or until the handler is hung.
 type attempt struct {
 	*claim
-	w                    *worker
-	observed             *observation
-	outcome, reservation sync.Once
+	w                          *worker
+	observed                   *observation
+	outcome, reservation, slot sync.Once
+	// isWatched is set by the first call of watchForHang.
+	isWatched atomic.Bool
 	// settled is closed once the outcome is reported. A handler that is past its time limit may still run.
 	settled chan struct{}
 	// admitted is closed when a suspect starts. Its isolation ends once a job of the worker has run for isolation, or never if 0.
@@ -78,6 +78,11 @@ func (a *attempt) endReservation() {
 	})
 }
 
+func (a *attempt) freeSlot() {
+	a.slot.Do(a.w.slots.release)
+	a.endReservation()
+}
+
 // dismissal is the loss that signals a handler at the end of the grace period. The job is still claimed.
 func dismissal() *Error { return lostError(LossClaimEnded, "the worker is stopping") }
 
@@ -91,8 +96,7 @@ func (a *attempt) run(stopping context.Context, job wireJob) {
 	leave := sync.OnceFunc(func() {
 		w.c.activities.end(work)
 		a.forget()
-		w.slots.release()
-		a.endReservation()
+		a.freeSlot()
 		w.handlers.Done()
 	})
 	defer leave()
@@ -120,43 +124,28 @@ func (a *attempt) run(stopping context.Context, job wireJob) {
 		a.lose(dismissal())
 		a.interrupt()
 	})()
+	running, returned := context.WithCancel(context.Background())
+	defer returned()
 	if a.timeLimit > 0 {
-		defer a.enforceTimeLimit(a.interrupt)()
+		defer a.enforceTimeLimit(func() {
+			go a.watchForHang(running, leave)
+			a.interrupt()
+		})()
 	}
-	defer a.watchForHang()()
+	defer context.AfterFunc(a.forfeited(), func() {
+		if detailsOf(context.Cause(a.forfeited())).Code == LossJobRemoved {
+			a.watchForHang(running, leave)
+		}
+	})()
 	if job.Headers == nil {
 		job.Headers = map[string]string{}
 	}
 	result = a.source.handler(a.ctx(), &Job[[]byte]{
 		Payload: job.content(), Queue: a.id.Queue, ID: job.ID, Token: job.Token, Attempt: job.Attempt, LastError: job.LastError,
-		MaxAttempts: cmp.Or(job.MaxAttempts, w.attemptLimit(a.source), a.source.policy.Load().Attempts),
-		Group:       job.Group, Key: job.Key, EnqueuedAt: optionalTime(job.Enqueued), headers: &job.Headers, claim: a.claim,
+		MaxAttempts: job.MaxAttempts, Batch: job.Batch.toOutcome(),
+		Group: job.Group, Key: job.Key, EnqueuedAt: optionalTime(job.Enqueued), headers: &job.Headers, claim: a.claim,
 		Tenant: job.Tenant, PartOf: job.PartOf, After: job.After,
 	})
-}
-
-// watchForHang counts the handler as hung if it outlasts its time limit or the cancellation of its job. The caller must call stop
-// when the handler returns.
-func (a *attempt) watchForHang() (stop func()) {
-	returned := make(chan struct{})
-	unwatch := context.AfterFunc(a.ctx(), func() {
-		for {
-			select {
-			case <-returned:
-				return
-			case <-time.After(hungAfter):
-			}
-			if a.overdueError() != nil || detailsOf(a.check()).Code == LossJobRemoved {
-				a.w.hung.Add(1)
-				<-returned
-				a.w.hung.Add(-1)
-			}
-		}
-	})
-	return func() {
-		unwatch()
-		close(returned)
-	}
 }
 
 // isolate waits until a suspect may run, and starts its attempt. It reports whether the handler may run.

@@ -39,14 +39,14 @@ func abandonJobs(t *testing.T, q queueFixture) {
 
 func TestTimeLimits(t *testing.T) {
 	run := queueTests(t)
-	run("a hung handler fails its attempt and keeps its slot", func(ctx context.Context, t *testing.T, q queueFixture) {
+	run("an attempt fails at the limit, and its late result is dropped", func(ctx context.Context, t *testing.T, q queueFixture) {
 		must(q.SetPolicy(ctx, baton.QueuePolicy{Backoff: time.Hour}))(t)
 		must(q.Push(ctx, "job"))(t)
 		w := startWorker[string](ctx, t, q.Queue, baton.TimeLimit(100*time.Millisecond))
 		a := receive(t, w.attempts)
 		isLost(t, receive(t, w.errors), baton.LossTimeLimit)
 		isLost(t, context.Cause(a.ctx), baton.LossTimeLimit)
-		awaitStats(ctx, t, q.Queue, baton.QueueStats{Delayed: 1})
+		eventually(t, "the job is in backoff", func() bool { return must(q.Stats(ctx))(t).Delayed == 1 })
 		a.result <- nil
 		awaitStats(ctx, t, q.Queue, baton.QueueStats{Delayed: 1, IdleWorkers: 1})
 	})

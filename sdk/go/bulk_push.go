@@ -42,8 +42,9 @@ func (e *PartlyPushedError) Error() string {
 func (e *PartlyPushedError) Unwrap() error { return e.cause }
 
 // PushMany enqueues any number of jobs in order. A batch of up to 2 MiB of JSON, which is about 1.5 MiB of payloads, is one
-// request. A larger batch, or one that is refused for its size, is sent in parts of at most 10,000 jobs and 1 MB of JSON. A
-// request enqueues nothing if one of its jobs is invalid or the queue is too full. If a part other than the first fails, PushMany
+// request. A larger batch, or one that is refused for its size, is sent in parts of at most 10,000 jobs and 1 MB of JSON. The
+// queue's capacity admits or refuses the whole list, and a request enqueues nothing if one of its
+// jobs is invalid. If a part other than the first fails, as in an outage, PushMany
 // returns the results so far and a [*PartlyPushedError].
 func (q *Queue) PushMany(ctx context.Context, jobs []NewJob) (pushed []Pushed, err error) {
 	bodies, err := q.c.encodeJobs(ctx, q.name, jobs)
@@ -89,8 +90,16 @@ func (q *Queue) pushParts(ctx context.Context, jobs []json.RawMessage) ([]Pushed
 		if split {
 			part = firstPart(rest)
 		}
+		body := object{"queue": q.name, "jobs": part}
+		// The first request reserves nothing, but is refused unless the whole list fits.
+		if len(rest) < len(jobs) {
+			body["admitted"] = true
+		}
+		if len(part) < len(rest) {
+			body["remaining"] = len(rest) - len(part)
+		}
 		var response struct{ Jobs []Pushed }
-		if err := q.c.t.write(ctx, "/v1/queue/push-all", object{"queue": q.name, "jobs": part}, &response); err != nil {
+		if err := q.c.t.write(ctx, "/v1/queue/push-all", body, &response); err != nil {
 			if !split && isTooLarge(err) && len(firstPart(rest)) < len(rest) {
 				split = true
 				continue

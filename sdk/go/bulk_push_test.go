@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -48,11 +49,25 @@ func TestBulkPush(t *testing.T) {
 		})
 		equal(t, len(must(p.client(t, baton.Options{}).Patient().Queue(q.name).PushMany(ctx, jobs[:3]))(t)), 3)
 	})
+	run("a batch of several requests is refused as a whole", func(ctx context.Context, t *testing.T, q queueFixture) {
+		must(q.SetPolicy(ctx, baton.QueuePolicy{Capacity: 4}))(t)
+		is(t, errorOf(q.PushMany(ctx, jobs)), baton.ErrQueueFull)
+		equal(t, must(q.Stats(ctx))(t), baton.QueueStats{})
+	})
+	run("the capacity does not refuse a later part", func(ctx context.Context, t *testing.T, q queueFixture) {
+		p := newProxy(t, q.server)
+		p.once("/v1/queue/push-all", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+			response := httptest.NewRecorder()
+			forward.ServeHTTP(response, r)
+			must(q.SetPolicy(ctx, baton.QueuePolicy{Capacity: 1}))(t)
+			_, _ = response.Body.WriteTo(w)
+		})
+		equal(t, len(must(p.client(t, baton.Options{}).Patient().Queue(q.name).PushMany(ctx, jobs))(t)), 5)
+	})
 	run("a refused part reports the pushed jobs", func(ctx context.Context, t *testing.T, q queueFixture) {
-		must(q.SetPolicy(ctx, baton.QueuePolicy{Capacity: 3}))(t)
-		pushed, err := q.PushMany(ctx, jobs)
-		is(t, err, baton.ErrQueueFull)
-		contains(t, err.Error(), "the first 2 of 5 jobs were pushed, and the rest were not")
+		pushed, err := q.PushMany(ctx, slices.Insert(slices.Clone(jobs), 2, newJobs(1, strings.Repeat("x", 350_000), baton.Priority(-1))...))
+		is(t, err, baton.ErrInvalid)
+		contains(t, err.Error(), "the first 2 of 6 jobs were pushed, and the rest were not")
 		equal(t, partial(t, err).Pushed, pushed)
 	})
 	run("an interrupted part is uncertain", func(ctx context.Context, t *testing.T, q queueFixture) {

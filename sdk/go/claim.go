@@ -34,8 +34,8 @@ type claimTerms struct {
 	source *source
 	// timeLimit is 0 if there is none. The server also enforces it, and an operator can extend it.
 	timeLimit time.Duration
-	// ownAttempts is the value of [JobAttempts], or 0.
-	ownAttempts int
+	// maxAttempts is the value of [Job.MaxAttempts].
+	maxAttempts int
 }
 
 // claim is a session's ownership of a job.
@@ -167,7 +167,7 @@ func (c *claim) acknowledgement() (body object, writes bool) {
 		body["output"] = object{"data": c.output}
 	}
 	if len(c.followUps.jobs) > 0 {
-		body["follow_ups"], body["exceed_capacity"] = c.followUps.jobs, true
+		body["follow_ups"] = c.followUps.jobs
 	}
 	return body, len(results)+len(c.followUps.jobs) > 0
 }

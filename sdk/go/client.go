@@ -22,9 +22,7 @@ type Client struct {
 	stop, endRuns      context.CancelCauseFunc
 	activities         activities
 	// failures maps the [retries] of failing background work to their errors.
-	failures sync.Map
-	// workers has the running job workers.
-	workers   sync.Map
+	failures  sync.Map
 	pushOrder callOrder
 	// background has the sessions' goroutines.
 	background taskGroup

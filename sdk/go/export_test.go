@@ -57,3 +57,11 @@ func (q *Queue) PushesTo(group string) int {
 	defer q.c.pushOrder.mu.Unlock()
 	return q.c.pushOrder.queues[q.orderName(object{"group": group}, "group")].Len()
 }
+
+// HungAfter sets the time after which a handler that must stop counts as hung.
+func HungAfter(d time.Duration) WorkOption {
+	return func(w *worker) error {
+		w.hungAfter = d
+		return nil
+	}
+}

@@ -16,13 +16,24 @@ type PushedBatch struct {
 	Parts, Then []Pushed
 }
 
+// BatchOutcome counts the parts of the set that a job waits for. The counts are final once the job is
+// released.
+type BatchOutcome struct{ Total, Finished, Dead int64 }
+
+// wireBatch is the message BatchOutcome.
+type wireBatch struct {
+	Total, Finished, Dead int64 `json:",string"`
+}
+
+func (w *wireBatch) toOutcome() *BatchOutcome { return (*BatchOutcome)(w) }
+
 // PushBatch enqueues parts, and the jobs in then, which start once no part is unfinished. There may
-// be no parts. A dead part blocks the waiting jobs until it is revived or deleted. PushBatch fails
-// with [ErrInvalid] if then is empty, or if a job has [PartOf] or [After].
+// be no parts. A dead part blocks a waiting job that lacks [AllowDeadParts], until it is revived or
+// deleted by ID. PushBatch fails with [ErrInvalid] if then is empty, or if a job has [PartOf] or [After].
 //
-// A large batch takes several requests, as in [Queue.PushMany], and the waiting jobs go last. With
-// a [*PartlyPushedError], PushBatch returns the set and the results so far. Give each job a
-// [JobKey] to make the call safe to repeat: unfinished jobs are then not added twice.
+// The batch is admitted and sent as in [Queue.PushMany], and the waiting jobs go last. With a
+// [*PartlyPushedError], PushBatch returns the set and the results so far. Give each job a [JobKey] to
+// make the call safe to repeat: it then adds no job that is unfinished, or within [QueuePolicy.UniqueFor].
 func (q *Queue) PushBatch(ctx context.Context, parts, then []NewJob) (PushedBatch, error) {
 	set, jobs, err := q.c.encodeBatch(ctx, q.name, parts, then)
 	if err != nil {

@@ -55,10 +55,10 @@ func TestPushBatch(t *testing.T) {
 		equal(t, []bool{receive(t, waits), receive(t, waits), receive(t, waits)}, []bool{false, false, true})
 	})
 	run("a partly pushed batch can be purged", func(ctx context.Context, t *testing.T, q queueFixture) {
-		must(q.SetPolicy(ctx, baton.QueuePolicy{Capacity: 1}))(t)
-		batch, err := q.PushBatch(ctx, newJobs(3, strings.Repeat("x", 600_000)), then)
-		is(t, err, baton.ErrQueueFull)
-		equal(t, must(q.PurgeSet(ctx, batch.Set))(t), 1)
+		invalid := newJobs(1, "whole", baton.Priority(-1))
+		batch, err := q.PushBatch(ctx, newJobs(3, strings.Repeat("x", 600_000)), invalid)
+		is(t, err, baton.ErrInvalid)
+		equal(t, must(q.PurgeSet(ctx, batch.Set))(t), 2)
 	})
 	keyedParts, keyedThen := newJobs(1, "part", baton.JobKey("p")), newJobs(1, "whole", baton.JobKey("w"))
 	run("a repeated batch with keys adds nothing", func(ctx context.Context, t *testing.T, q queueFixture) {
@@ -66,6 +66,29 @@ func TestPushBatch(t *testing.T) {
 			must(q.PushBatch(ctx, keyedParts, keyedThen))(t)
 		}
 		equal(t, must(q.Stats(ctx))(t), baton.QueueStats{Available: 1, Blocked: 1})
+	})
+	run("a repeated batch reruns nothing within UniqueFor", func(ctx context.Context, t *testing.T, q queueFixture) {
+		equal(t, must(q.SetPolicy(ctx, baton.QueuePolicy{UniqueFor: time.Hour}))(t).UniqueFor, time.Hour)
+		batch := must(q.PushBatch(ctx, keyedParts, keyedThen))(t)
+		async(func() error { return baton.Work(ctx, q.Queue, acknowledge) })
+		ok(t, q.Wait(ctx, batch.Then[0].ID, nil))
+		again := must(q.PushBatch(ctx, keyedParts, keyedThen))(t)
+		equal(t, again.Parts[0].Existed && again.Then[0].Existed, true)
+	})
+	run("a job that allows dead parts gets the outcome", func(ctx context.Context, t *testing.T, q queueFixture) {
+		must(q.PushBatch(ctx, parts, newJobs(1, "whole", baton.AllowDeadParts())))(t)
+		w := startWorker[string](ctx, t, q.Queue)
+		for _, result := range []error{nil, baton.Permanent(nil)} {
+			part := receive(t, w.attempts)
+			equal(t, part.Batch, nil)
+			part.result <- result
+		}
+		equal(t, receive(t, w.attempts).Batch, &baton.BatchOutcome{Total: 2, Finished: 1, Dead: 1})
+	})
+	run("a waiting job shows the progress of its parts", func(ctx context.Context, t *testing.T, q queueFixture) {
+		batch := must(q.PushBatch(ctx, parts, then))(t)
+		must(q.Cancel(ctx, batch.Parts[0].ID))(t)
+		equal(t, must(q.Job(ctx, batch.Then[0].ID))(t).Batch, &baton.BatchOutcome{Total: 2, Finished: 1})
 	})
 	run("only a waiting job's key names the set", func(ctx context.Context, t *testing.T, q queueFixture) {
 		equal(t, must(q.PushBatch(ctx, keyedParts, keyedThen))(t).Set, "w")

@@ -22,8 +22,8 @@ type followUps struct {
 
 // ThenPush adds a follow-up: a job that is pushed atomically with the acknowledgement of this job, and thus exactly once.
 // Nothing is pushed if the attempt fails or the claim is lost. If the server refuses a follow-up, the attempt fails
-// with that reason. A full queue accepts follow-ups, and the server then withholds the next jobs of
-// this job's queue until there is room.
+// with that reason. No capacity or quota refuses a follow-up: the server slows this job's queue
+// instead.
 //
 // An empty queue name means the job's own queue. The other arguments are as for [Queue.Push], and the worker's client applies
 // its push middleware. The follow-up inherits the headers traceparent, tracestate and baggage unless it has its own.

@@ -20,7 +20,8 @@ type Job[T any] struct {
 	Token int64
 	// Attempt is the number of this attempt, starting at 1.
 	Attempt int
-	// MaxAttempts is the number of the last attempt, from [JobAttempts], [Attempts], the queue's policy or the default.
+	// MaxAttempts is the number of the last attempt, from [JobAttempts], [Attempts] or the queue's
+	// policy. It is 0 if attempts are unlimited.
 	MaxAttempts int
 	// LastError is the reason that the previous attempt failed, or "".
 	LastError string
@@ -28,6 +29,8 @@ type Job[T any] struct {
 	Group, Key string
 	// Tenant, PartOf and After are the values of [Tenant], [PartOf] and [After].
 	Tenant, PartOf, After string
+	// Batch is nil unless the job has waited for a set.
+	Batch *BatchOutcome
 	// EnqueuedAt is when the job was pushed. For the job of a [Schedule] it is the tick, however late the job runs. It is zero
 	// if the producer did not record the time.
 	EnqueuedAt time.Time
@@ -82,7 +85,7 @@ func (j *Job[T]) SetResult(key string, value []byte) {
 const outputBytesMax = 64 << 10
 
 // SetOutput sets the job's result for [Queue.Wait] and [Queue.Job]. It is encoded like a payload, is stored with the
-// acknowledgement, and is dropped unless the queue's policy has a [QueuePolicy.CompletedRetention]. SetOutput fails with
+// acknowledgement, and is dropped unless the queue's policy retains the job. SetOutput fails with
 // [ErrInvalid] above 64 KiB, and with [ErrLost] after the handler has returned.
 func (j *Job[T]) SetOutput(value any) error {
 	data, err := encodeContent("output", value)
@@ -115,6 +118,7 @@ type wireJob struct {
 	Tenant, After  string
 	PartOf         string `json:"part_of"`
 	Superseded     bool
+	Batch          *wireBatch
 }
 
 // wireContent is a payload, which the server returns as text if it is valid UTF-8.

@@ -3,6 +3,7 @@ package baton_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -50,6 +51,30 @@ func TestJobOptions(t *testing.T) {
 			a.result <- baton.RetryIn(0, errors.New("boom"))
 		}
 		awaitStats(ctx, t, q.Queue, baton.QueueStats{Dead: 1, IdleWorkers: 1})
+	})
+	for _, c := range []struct{ policy, worker, want int }{{0, 0, 25}, {baton.UnlimitedAttempts, 0, 0}, {2, 0, 2}, {2, 3, 3}} {
+		run(fmt.Sprint("a job has the limit that applies ", c), func(ctx context.Context, t *testing.T, q queueFixture) {
+			equal(t, must(q.ReplacePolicy(ctx, baton.QueuePolicy{Attempts: c.policy}))(t).Attempts, c.policy)
+			must(q.Push(ctx, "job"))(t)
+			var options []baton.WorkOption
+			if c.worker != 0 {
+				options = append(options, baton.Attempts(c.worker))
+			}
+			equal(t, receive(t, startWorker[string](ctx, t, q.Queue, options...).attempts).MaxAttempts, c.want)
+		})
+	}
+	run("RunNow ends the delay of only the given jobs", func(ctx context.Context, t *testing.T, q queueFixture) {
+		pushed := must(q.PushMany(ctx, newJobs(2, "job", baton.Delay(time.Hour))))(t)
+		equal(t, must(q.RunNow(ctx, pushed[0].ID))(t), 1)
+		equal(t, must(q.Stats(ctx))(t), baton.QueueStats{Available: 1, Delayed: 1})
+	})
+	run("a schedule runs its last missed tick by default", func(ctx context.Context, t *testing.T, q queueFixture) {
+		equal(t, must(q.SetSchedule(ctx, baton.Schedule{Name: "s", Cron: "@yearly"}))(t).Missed, baton.MissedLast)
+	})
+	run("a schedule keeps the options of its jobs", func(ctx context.Context, t *testing.T, q queueFixture) {
+		schedule := baton.Schedule{Name: "s", Cron: "@yearly", Missed: baton.MissedSkip, Tenant: "t", Key: "k", Attempts: 3}
+		s := must(q.SetSchedule(ctx, schedule))(t)
+		equal(t, []any{s.Missed, s.Tenant, s.Key, s.Attempts}, []any{baton.MissedSkip, "t", "k", 3})
 	})
 	run("JobTimeLimit overrides the worker", func(ctx context.Context, t *testing.T, q queueFixture) {
 		must(q.Push(ctx, "job", baton.JobTimeLimit(time.Second)))(t)
@@ -111,5 +136,31 @@ func TestDeduplicationModes(t *testing.T) {
 	})
 	run("an unknown mode is rejected", func(ctx context.Context, t *testing.T, q queueFixture) {
 		is(t, errorOf(q.Push(ctx, "job", baton.JobKey("k"), baton.OnDuplicate("merge"))), baton.ErrInvalid)
+	})
+}
+
+func TestDecoding(t *testing.T) {
+	decode := func(payload string) (text string, values []string, errs []error) {
+		raw := &baton.Job[[]byte]{Payload: []byte(payload)}
+		asText := baton.NewHandler(func(_ context.Context, job *textJob) error {
+			text = job.Payload
+			return nil
+		})
+		asJSON := baton.NewHandler(func(_ context.Context, job *baton.Job[[]string]) error {
+			values = job.Payload
+			return nil
+		})
+		errs = []error{asText(t.Context(), raw), asJSON(t.Context(), raw)}
+		return text, values, errs
+	}
+	t.Run("a byte order mark is dropped", func(t *testing.T) {
+		text, values, errs := decode("\ufeff[\"a\"]")
+		equal(t, []any{text, values, errs}, []any{`["a"]`, []string{"a"}, []error{nil, nil}})
+	})
+	t.Run("invalid UTF-8 is an error", func(t *testing.T) {
+		_, _, errs := decode("[\"Zo\xeb\"]")
+		for _, err := range errs {
+			is(t, err, baton.ErrInvalid)
+		}
 	})
 }

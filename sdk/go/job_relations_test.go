@@ -15,7 +15,7 @@ func TestJobRelations(t *testing.T) {
 		must(q.Push(ctx, "part", baton.Tenant("t"), baton.PartOf("s")))(t)
 		waiting := must(q.Push(ctx, "whole", baton.After("s")))(t)
 		equal(t, must(q.Tenants(ctx))(t), []baton.TenantInfo{{Tenant: "t", Available: 1}})
-		equal(t, must(q.Sets(ctx))(t), []baton.JobSetInfo{{Name: "s", Parts: 1, WaitingJob: waiting.ID}})
+		equal(t, must(q.Sets(ctx))(t), []baton.JobSetInfo{{Name: "s", Parts: 1, WaitingJob: waiting.ID, Total: 1}})
 	})
 	run("listed and claimed jobs have their relations", func(ctx context.Context, t *testing.T, q queueFixture) {
 		must(q.Push(ctx, "part", baton.Tenant("t"), baton.PartOf("s")))(t)

@@ -41,6 +41,8 @@ type JobInfo struct {
 	// Superseded reports that the job is dead, and that a newer job with its key has been pushed.
 	// See [Queue.ForceRevive].
 	Superseded bool
+	// Batch is nil unless the job waits or has waited for a set.
+	Batch *BatchOutcome
 }
 
 // JobFailure is a failed or abandoned attempt.
@@ -83,6 +85,7 @@ func (w wireJobInfo) toInfo() JobInfo {
 		Attempt: job.Attempt, LastError: job.LastError, Worker: w.Worker, Progress: w.Progress, FollowUps: w.FollowUps,
 		EnqueuedAt: optionalTime(job.Enqueued), DueAt: optionalTime(w.Due), FinishedAt: optionalTime(cmp.Or(w.Completed, w.Died)),
 		Tenant: job.Tenant, PartOf: job.PartOf, After: job.After, Superseded: job.Superseded,
+		Batch: job.Batch.toOutcome(),
 	}
 	if w.Output != nil {
 		info.Output = w.Output.content()
@@ -128,10 +131,9 @@ type JobFilter struct {
 func (q *Queue) Jobs(ctx context.Context, filter JobFilter) iter.Seq2[JobInfo, error] {
 	return func(yield func(JobInfo, error) bool) {
 		state := cmp.Or(filter.State, JobAvailable)
-		body := object{
-			"queue": q.name, "state": state,
-			"error": filter.Error, "tenant": filter.Tenant, "set": filter.Set,
-		}
+		body := object{"queue": q.name, "state": state, "error": filter.Error}
+		optionalField("tenant", filter.Tenant)(body)
+		optionalField("set", filter.Set)(body)
 		err := checkState(state)
 		for err == nil && body["after"] != "" {
 			var page struct {

@@ -9,7 +9,8 @@ import (
 // A Handler processes a job whose payload is not decoded yet.
 type Handler func(context.Context, *Job[[]byte]) error
 
-// NewHandler returns a [Handler] that decodes the payload for handler. A payload that is not JSON is dead-lettered. One
+// NewHandler returns a [Handler] that decodes the payload for handler. Unless T is []byte, it drops
+// a byte order mark, and dead-letters a payload that is not UTF-8, or not JSON if T needs that. JSON
 // that does not fit T is retried, because a newer worker may understand it.
 func NewHandler[T any](handler func(context.Context, *Job[T]) error) Handler {
 	return func(ctx context.Context, raw *Job[[]byte]) error {
@@ -17,10 +18,10 @@ func NewHandler[T any](handler func(context.Context, *Job[T]) error) Handler {
 		job := &Job[T]{
 			Queue: raw.Queue, ID: raw.ID, Token: raw.Token, Attempt: raw.Attempt, MaxAttempts: raw.MaxAttempts, LastError: raw.LastError,
 			Group: raw.Group, Key: raw.Key, EnqueuedAt: raw.EnqueuedAt, headers: &headers, claim: raw.claim,
-			Tenant: raw.Tenant, PartOf: raw.PartOf, After: raw.After,
+			Tenant: raw.Tenant, PartOf: raw.PartOf, After: raw.After, Batch: raw.Batch,
 		}
 		if err := decodeContent("payload", raw.Payload, &job.Payload); err != nil {
-			if json.Valid(raw.Payload) {
+			if text, isValid := decodeText(raw.Payload); isValid && json.Valid(text) {
 				return err
 			}
 			return Permanent(err)

@@ -1,23 +1,29 @@
 package baton
 
 import (
+	"cmp"
 	"context"
 	"time"
 )
 
+// UnlimitedAttempts is the value of [QueuePolicy.Attempts] with which a job is retried forever.
+const UnlimitedAttempts = -1
+
 // QueuePolicy holds the settings that are stored with a queue. A zero value selects the default.
 type QueuePolicy struct {
-	// Attempts is the number of attempts after which a job is dead-lettered. Default: 25 for [Work].
+	// Attempts is the number of attempts after which a job is dead-lettered, or
+	// [UnlimitedAttempts]. Default: 25.
 	Attempts int
 	// Backoff is the delay after the first failed attempt. It doubles with each further attempt. Default: 1 s.
 	Backoff time.Duration
-	// BackoffMax limits the backoff before jitter. Default: 10 minutes.
+	// BackoffMax limits the backoff before jitter. Default: 24 hours.
 	BackoffMax time.Duration
 	// JitterPercent is the random variation of the backoff, from 0 to 100. Default (nil): 25.
 	JitterPercent *int
 	// TimeLimit is the maximum duration of an attempt. Default: unlimited for [Work].
 	TimeLimit time.Duration
-	// Capacity is the maximum number of jobs, not counting dead-lettered ones. Default: unlimited.
+	// Capacity is the maximum number of directly pushed jobs that are not dead-lettered. Follow-ups
+	// are counted apart: more than this many hold back their source. Default: unlimited.
 	Capacity int64
 	// DeadRetention is how long a dead-lettered job is kept. Default: until it is revived or discarded.
 	DeadRetention time.Duration
@@ -32,10 +38,13 @@ type QueuePolicy struct {
 	// TenantConcurrency is the maximum number of one [Tenant]'s jobs that run at a time. Jobs
 	// without a tenant have no limit. Default: unlimited.
 	TenantConcurrency int
+	// UniqueFor is how long the [JobKey] of an acknowledged job stays in use, so that a repeated
+	// push adds nothing. Default: not at all.
+	UniqueFor time.Duration
 }
 
 type wirePolicy struct {
-	Attempts           int   `json:"attempts,omitempty"`
+	Attempts           *int  `json:"attempts,omitempty"`
 	Backoff            int64 `json:"backoff_ms,omitempty,string"`
 	BackoffMax         int64 `json:"backoff_max_ms,omitempty,string"`
 	JitterPercent      *int  `json:"jitter_percent,omitempty"`
@@ -47,21 +56,35 @@ type wirePolicy struct {
 	RateLimit          int   `json:"rate_limit,omitempty"`
 	RatePeriod         int64 `json:"rate_period_ms,omitempty,string"`
 	TenantConcurrency  int   `json:"tenant_concurrency,omitempty"`
+	UniqueFor          int64 `json:"unique_for_ms,omitempty,string"`
 }
 
 func (p QueuePolicy) toWire() wirePolicy {
+	attempts := &p.Attempts
+	switch p.Attempts {
+	case 0:
+		attempts = nil
+	case UnlimitedAttempts:
+		attempts = new(0)
+	}
 	return wirePolicy{
-		p.Attempts, millis(p.Backoff), millis(p.BackoffMax), p.JitterPercent,
+		attempts, millis(p.Backoff), millis(p.BackoffMax), p.JitterPercent,
 		millis(p.TimeLimit), p.Capacity, millis(p.DeadRetention), p.Concurrency,
 		millis(p.CompletedRetention), p.RateLimit, millis(p.RatePeriod), p.TenantConcurrency,
+		millis(p.UniqueFor),
 	}
 }
 
 func (w wirePolicy) toPolicy() QueuePolicy {
+	var attempts int
+	if w.Attempts != nil {
+		attempts = cmp.Or(*w.Attempts, UnlimitedAttempts)
+	}
 	return QueuePolicy{
-		w.Attempts, fromMillis(w.Backoff), fromMillis(w.BackoffMax), w.JitterPercent,
+		attempts, fromMillis(w.Backoff), fromMillis(w.BackoffMax), w.JitterPercent,
 		fromMillis(w.TimeLimit), w.Capacity, fromMillis(w.DeadRetention), w.Concurrency,
 		fromMillis(w.CompletedRetention), w.RateLimit, fromMillis(w.RatePeriod), w.TenantConcurrency,
+		fromMillis(w.UniqueFor),
 	}
 }
 

@@ -1,9 +1,11 @@
 package baton
 
 import (
+	"bytes"
 	"context"
 	"math"
 	"time"
+	"unicode/utf8"
 )
 
 // A PushOption configures a job.
@@ -20,7 +22,8 @@ func Delay(d time.Duration) PushOption {
 // JobGroup sets the ordering group. The jobs of a group run one at a time, in push order.
 func JobGroup(group string) PushOption { return func(job object) { job["group"] = group } }
 
-// JobKey sets the deduplication key. Nothing is pushed while the queue has a job with the same key; see also [OnDuplicate].
+// JobKey sets the deduplication key. Nothing is pushed while the queue has a job with the same key; see also [OnDuplicate]
+// and [QueuePolicy.UniqueFor].
 func JobKey(key string) PushOption { return func(job object) { job["key"] = key } }
 
 // Tenant sets the job's tenant. Within a priority, tenants take turns. A follow-up inherits the
@@ -33,6 +36,10 @@ func PartOf(set string) PushOption { return optionalField("part_of", set) }
 
 // After blocks the job until the set has no unfinished part. Prefer [Queue.PushBatch].
 func After(set string) PushOption { return optionalField("after", set) }
+
+// AllowDeadParts lets a job that waits for a set start once every part has finished or is dead. Its
+// [Job.Batch] has the counts.
+func AllowDeadParts() PushOption { return optionalField("allow_dead_parts", true) }
 
 // DuplicateMode selects the effect of a push whose [JobKey] is in use.
 type DuplicateMode string
@@ -126,17 +133,25 @@ func encodeContent(what string, value any) ([]byte, error) {
 
 // decodeContent reverses [encodeContent].
 func decodeContent(what string, data []byte, out any) error {
-	switch out := out.(type) {
-	case *string:
-		*out = string(data)
-	case *[]byte:
-		*out = data
-	default:
-		if err := unmarshalExactly(data, out); err != nil {
-			return newError(ErrInvalid, "cannot decode the %s as JSON: %v", what, err)
-		}
+	if raw, isRaw := out.(*[]byte); isRaw {
+		*raw = data
+		return nil
+	}
+	text, isValid := decodeText(data)
+	if !isValid {
+		return newError(ErrInvalid, "cannot decode the %s: it is not valid UTF-8; read it as []byte", what)
+	}
+	if plain, isText := out.(*string); isText {
+		*plain = string(text)
+	} else if err := unmarshalExactly(text, out); err != nil {
+		return newError(ErrInvalid, "cannot decode the %s as JSON: %v", what, err)
 	}
 	return nil
+}
+
+// decodeText drops a byte order mark, and checks for invalid UTF-8, which encoding/json would replace.
+func decodeText(data []byte) (text []byte, isValid bool) {
+	return bytes.TrimPrefix(data, []byte("\ufeff")), utf8.Valid(data)
 }
 
 // Pushed is the result of a push.

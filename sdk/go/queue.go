@@ -22,6 +22,16 @@ func (q *Queue) Cancel(ctx context.Context, id string) (bool, error) {
 	return response.Cancelled > 0, err
 }
 
+// RunNow ends the delay or retry backoff of the given jobs, and returns how many became available.
+func (q *Queue) RunNow(ctx context.Context, ids ...string) (int, error) {
+	if len(ids) == 0 {
+		return 0, nil
+	}
+	var response struct{ Promoted int }
+	err := q.c.t.write(ctx, "/v1/queue/run-now", object{"queue": q.name, "ids": ids}, &response)
+	return response.Promoted, err
+}
+
 // QueueStats counts a queue's jobs by state.
 type QueueStats struct {
 	Available   int64 // ready to be claimed
@@ -56,8 +66,8 @@ type QueueInfo struct {
 	Paused bool
 	// OldestAge is how long the oldest available job has waited, or 0 if no job is available.
 	OldestAge time.Duration
-	// HeldBackBy is a queue that this queue's follow-ups have overfilled, or "". Claims resume when
-	// that queue has room.
+	// HeldBackBy is a queue that this queue's follow-ups have overfilled, or "". The tenants that
+	// feed it are slowed until it has room.
 	HeldBackBy string
 }
 
@@ -105,15 +115,18 @@ type JobSetInfo struct {
 	Parts, Dead int64
 	// WaitingJob is the ID of a job that waits for the set.
 	WaitingJob string
+	// Total and Finished are as in [BatchOutcome].
+	Total, Finished int64
 }
 
 // Sets returns up to ten awaited sets: first those with the most dead parts, then the largest.
 func (q *Queue) Sets(ctx context.Context) (sets []JobSetInfo, err error) {
 	var response struct {
 		Sets []struct {
-			Name        string
-			Parts, Dead int64  `json:",string"`
-			WaitingJob  string `json:"waiting_job"`
+			Name            string
+			Parts, Dead     int64  `json:",string"`
+			WaitingJob      string `json:"waiting_job"`
+			Total, Finished int64  `json:",string"`
 		}
 	}
 	err = q.c.t.read(ctx, "/v1/queue/get", object{"queue": q.name}, &response)
@@ -163,21 +176,13 @@ func (q *Queue) Purge(ctx context.Context, states ...JobState) (int64, error) {
 
 // PurgeTenant is [Queue.Purge] for the jobs of one tenant. An empty name is [ErrInvalid].
 func (q *Queue) PurgeTenant(ctx context.Context, tenant string, states ...JobState) (int64, error) {
-	return q.purgeBy(ctx, "tenant", tenant, states)
+	return q.purge(ctx, object{"queue": q.name, "tenant": tenant}, states)
 }
 
 // PurgeSet is [Queue.Purge] for the parts and the waiting jobs of one batch. An empty name is
 // [ErrInvalid].
 func (q *Queue) PurgeSet(ctx context.Context, set string, states ...JobState) (int64, error) {
-	return q.purgeBy(ctx, "set", set, states)
-}
-
-// purgeBy rejects an empty name, which would select every job.
-func (q *Queue) purgeBy(ctx context.Context, field, name string, states []JobState) (int64, error) {
-	if name == "" {
-		return 0, newError(ErrInvalid, "%s must not be empty; use Purge to delete all jobs", field)
-	}
-	return q.purge(ctx, object{"queue": q.name, field: name}, states)
+	return q.purge(ctx, object{"queue": q.name, "set": set}, states)
 }
 
 func (q *Queue) purge(ctx context.Context, body object, states []JobState) (int64, error) {

@@ -308,24 +308,12 @@ func TestHandlersAreNotSignalledDuringTheGracePeriod(t *testing.T) {
 	equal(t, must(q.Stats(ctx))(t), baton.QueueStats{})
 }
 
-// onClaim applies a fault to the first poll that can claim a job.
-func onClaim(p *proxy, f fault) {
-	p.set("/v1/queue/next", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
-		if !bodyContains(r, "wait_ms") {
-			forward.ServeHTTP(w, r)
-			return
-		}
-		p.set("/v1/queue/next", nil)
-		f(w, r, forward)
-	})
-}
-
 func TestLostResponsesDeliverAndAcknowledgeAJobOnce(t *testing.T) {
 	ctx, s := start(t)
 	p := newProxy(t, s)
 	p.once("/v1/queue/push", loseResponse)
 	p.once("/v1/queue/acknowledge", loseResponse)
-	onClaim(p, loseResponse)
+	p.once("/v1/queue/next", loseResponse)
 	q := p.client(t, baton.Options{}).Queue("q")
 	must(q.Push(ctx, "job"))(t)
 
@@ -342,7 +330,7 @@ func TestLostResponsesDeliverAndAcknowledgeAJobOnce(t *testing.T) {
 func TestStoppingReturnsTheJobOfAnUnansweredPoll(t *testing.T) {
 	ctx, s := start(t)
 	p := newProxy(t, s)
-	onClaim(p, func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+	p.once("/v1/queue/next", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
 		forward.ServeHTTP(httptest.NewRecorder(), r)
 		hang(w, r, forward)
 	})
@@ -373,7 +361,7 @@ func TestAClaimThatNoPollAccountsForIsReturned(t *testing.T) {
 func TestTheClaimOfASlowPollIsKept(t *testing.T) {
 	ctx, s := start(t)
 	p := newProxy(t, s)
-	onClaim(p, func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+	p.once("/v1/queue/next", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
 		response := httptest.NewRecorder()
 		forward.ServeHTTP(response, r)
 		// Keepalives list the claim, and are as frequent as renewals.

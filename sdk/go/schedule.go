@@ -39,10 +39,14 @@ type Schedule struct {
 	Payload any
 	// Priority is the [Priority] of each job. Default (nil): 1000.
 	Priority *int
-	// Missed defaults to [MissedSkip].
+	// Missed defaults to [MissedLast].
 	Missed Missed
 	// Overlap defaults to [OverlapAllow].
 	Overlap Overlap
+	// Tenant and Key are the [Tenant] and the [JobKey] of each job.
+	Tenant, Key string
+	// Attempts is the [JobAttempts] of each job.
+	Attempts int
 }
 
 // ScheduleStatus is a stored schedule and its status.
@@ -78,12 +82,14 @@ type ScheduleRun struct {
 type scheduleInfo struct {
 	Schedule struct {
 		wireContent
-		Name, Cron string
-		TimeZone   string `json:"time_zone"`
-		Priority   *int
-		Missed     Missed
-		Overlap    Overlap
-		Paused     bool
+		Name, Cron  string
+		TimeZone    string `json:"time_zone"`
+		Priority    *int
+		Missed      Missed
+		Overlap     Overlap
+		Paused      bool
+		Tenant, Key string
+		Attempts    int
 	}
 	NextRun int64 `json:"next_run_ms,string"`
 	LastRun struct {
@@ -98,8 +104,11 @@ type scheduleInfo struct {
 func (w scheduleInfo) toStatus() ScheduleStatus {
 	s, run := w.Schedule, w.LastRun
 	status := ScheduleStatus{
-		Schedule: Schedule{s.Name, s.Cron, s.TimeZone, s.content(), s.Priority, cmp.Or(s.Missed, MissedSkip), cmp.Or(s.Overlap, OverlapAllow)},
-		Paused:   s.Paused, NextRun: optionalTime(w.NextRun), LastSuccess: optionalTime(w.LastSuccess),
+		Schedule: Schedule{
+			s.Name, s.Cron, s.TimeZone, s.content(), s.Priority, s.Missed,
+			cmp.Or(s.Overlap, OverlapAllow), s.Tenant, s.Key, s.Attempts,
+		},
+		Paused: s.Paused, NextRun: optionalTime(w.NextRun), LastSuccess: optionalTime(w.LastSuccess),
 		Failures: w.Failures, Skips: w.Skips, Problem: w.Problem,
 	}
 	if run.Scheduled != 0 {
@@ -120,12 +129,14 @@ func (q *Queue) SetSchedule(ctx context.Context, s Schedule) (ScheduleStatus, er
 	if s.Payload == nil {
 		s.Payload = ""
 	}
-	fields, err := NewJob{Payload: s.Payload}.encode()
+	fields, err := NewJob{s.Payload, []PushOption{
+		Tenant(s.Tenant), optionalField("key", s.Key), JobAttempts(s.Attempts), optionalField("missed", s.Missed),
+	}}.encode()
 	if err != nil {
 		return ScheduleStatus{}, err
 	}
 	fields["cron"], fields["time_zone"] = s.Cron, s.TimeZone
-	fields["missed"], fields["overlap"] = cmp.Or(s.Missed, MissedSkip), cmp.Or(s.Overlap, OverlapAllow)
+	fields["overlap"] = cmp.Or(s.Overlap, OverlapAllow)
 	if s.Priority != nil {
 		fields["priority"] = *s.Priority
 	}

@@ -125,7 +125,7 @@ func (c *Client) OnState(onChange func(State)) (stop func()) {
 
 // Health is the result of [Client.Health].
 type Health struct {
-	// Healthy reports whether State is [StateConnected], no worker has only hung handlers, and no
+	// Healthy reports whether State is [StateConnected], and no
 	// candidate or registration is retrying after an error.
 	Healthy bool
 	State   State
@@ -150,7 +150,7 @@ func (c *Client) Health(ctx context.Context) Health {
 	state, left := c.stateAndTimeLeft()
 	switch {
 	case state == StateConnected:
-		err = cmp.Or(c.hungWorker(), c.failingWork())
+		err = c.failingWork()
 		return Health{err == nil, state, left, err}
 	case state != StateAtRisk && c.stopping.Err() != nil:
 		err = closedError()

@@ -9,8 +9,7 @@ import (
 )
 
 const (
-	defaultAttempts = 25
-	defaultGrace    = 30 * time.Second
+	defaultGrace = 30 * time.Second
 	// giveUpTime is how long Close allows after the grace period for a handler to give up and for its job to be returned.
 	giveUpTime = time.Second
 )
@@ -18,7 +17,8 @@ const (
 // A WorkOption configures [Work] or [Client.WorkQueues].
 type WorkOption func(*worker) error
 
-// Concurrency sets the maximum number of handlers that run at a time. Default: 1.
+// Concurrency sets the maximum number of handlers that run at a time, apart from hung ones; see
+// [TimeLimit]. Default: 1.
 func Concurrency(n int) WorkOption {
 	return func(w *worker) error {
 		w.concurrency = n
@@ -26,7 +26,7 @@ func Concurrency(n int) WorkOption {
 	}
 }
 
-// Attempts sets the number of attempts after which a job is dead-lettered. Default: that of the queue's policy, or 25.
+// Attempts sets the number of attempts after which a job is dead-lettered. Default: that of the queue's policy.
 func Attempts(n int) WorkOption {
 	return func(w *worker) error {
 		w.attempts = n
@@ -44,8 +44,11 @@ func Grace(d time.Duration) WorkOption {
 }
 
 // TimeLimit sets the maximum duration of an attempt. The handler's context is then cancelled, and the attempt fails at once.
-// A handler that does not stop counts toward the [Concurrency] until it returns, and its result is dropped. Default: that of
-// the queue's policy, or unlimited.
+// Default: that of the queue's policy, or unlimited.
+//
+// A handler that still runs 2 s after its time limit or the cancellation of its job is hung. It frees
+// its slot, and its result is dropped. With more than 32 hung handlers, or more than the
+// [Concurrency] if that is higher, the worker stops and fails with [ErrBusy].
 func TimeLimit(d time.Duration) WorkOption {
 	return func(w *worker) error {
 		w.timeLimit = d
@@ -83,6 +86,8 @@ func checkNotNegative(name string, d time.Duration) error {
 // all handlers have: with nil, with [ErrClosed] if the client was closed, or with an error that retrying does not fix,
 // such as [ErrDenied]. If ctx carries a hold that is lost, Work signals the handlers at once, returns their jobs to the
 // queue, and fails with [ErrLost]. To stop on SIGTERM, see [StopOnSignals].
+//
+// Work waits for a hung handler only until 1 s after the grace period; see [TimeLimit].
 func Work[T any](ctx context.Context, q *Queue, handler func(context.Context, *Job[T]) error, options ...WorkOption) error {
 	return q.c.WorkQueues(ctx, []Route{{Queue: q.name, Handler: NewHandler(handler)}}, options...)
 }
@@ -102,7 +107,10 @@ func (c *Client) WorkQueues(ctx context.Context, routes []Route, options ...Work
 	if len(routes) == 0 {
 		return newError(ErrInvalid, "WorkQueues needs at least one route")
 	}
-	w := &worker{Queue: c.Queue(routes[0].Queue), concurrency: 1, grace: defaultGrace, sources: map[string]*source{}, enclosing: enclosureOf(ctx)}
+	w := &worker{
+		Queue: c.Queue(routes[0].Queue), sources: map[string]*source{}, enclosing: enclosureOf(ctx),
+		concurrency: 1, grace: defaultGrace, hungAfter: defaultHungAfter,
+	}
 	for _, option := range options {
 		if err := option(w); err != nil {
 			return err
@@ -124,13 +132,13 @@ type worker struct {
 	*Queue
 	sources map[string]*source
 	// weights has a WeightedQueue message for each source.
-	weights                  []object
-	middleware               []Middleware
-	concurrency, attempts    int
-	grace, timeLimit         time.Duration
-	hasGrace, stopsOnSignals bool
-	onError                  func(error)
-	enclosing                enclosure
+	weights                     []object
+	middleware                  []Middleware
+	concurrency, attempts       int
+	grace, timeLimit, hungAfter time.Duration
+	hasGrace, stopsOnSignals    bool
+	onError                     func(error)
+	enclosing                   enclosure
 
 	slots semaphore
 	// reserved counts the attempts that have a slot or wait for one, except those that a claim has acknowledged.
@@ -142,6 +150,12 @@ type worker struct {
 	wake      chan struct{}
 	handlers  sync.WaitGroup
 	unsettled attemptSet
+	// stopping ends when the worker must claim nothing more.
+	stopping context.Context
+	stop     context.CancelCauseFunc
+	// dropsHung ends when the worker no longer waits for hung handlers.
+	dropsHung context.Context
+	dropHung  context.CancelFunc
 	// graceOver ends when the handlers of a stopping worker must give up.
 	graceOver context.Context
 	// abandoned ends when the worker no longer waits for its handlers, because the process is about to exit.
@@ -168,9 +182,9 @@ func (w *worker) run(ctx context.Context) error {
 		return err
 	}
 	defer end()
-	w.c.workers.Store(w, nil)
-	defer w.c.workers.Delete(w)
-	stopping, stop := context.WithCancel(stopping)
+	w.stopping, w.stop = context.WithCancelCause(stopping)
+	stop := func() { w.stop(nil) }
+	w.dropsHung, w.dropHung = context.WithCancel(context.Background())
 	graceOver, endGrace := context.WithCancel(context.Background())
 	abandoned, abandon := context.WithCancel(context.Background())
 	defer abandon()
@@ -181,34 +195,28 @@ func (w *worker) run(ctx context.Context) error {
 	// The grace period runs while the last poll is being abandoned.
 	var helpers taskGroup
 	helpers.start(func() {
-		<-stopping.Done()
+		<-w.stopping.Done()
 		sleep(graceOver, w.grace)
 		endGrace()
+		sleep(running, giveUpTime)
+		w.dropHung()
 	})
 	if w.stopsOnSignals {
 		w.handleSignals(running, &helpers, stop, endGrace, abandon)
 	}
-	err = w.claimJobs(stopping)
+	err = w.claimJobs(w.stopping)
 	stop()
 	w.handlers.Wait()
 	finish()
 	endGrace()
 	helpers.close()
+	if hung, isHung := context.Cause(w.stopping).(hungError); isHung {
+		return hung.error
+	}
 	if err == nil && ctx.Err() == nil && w.c.stopping.Err() != nil {
 		return closedError()
 	}
 	return err
-}
-
-// hungWorker returns an error if a worker has no slot left but those of hung handlers.
-func (c *Client) hungWorker() error {
-	for key := range c.workers.Range {
-		if w := key.(*worker); w.hung.Load() >= int64(w.concurrency) {
-			const cause = "their handlers ignore a time limit or a cancellation; restart the process"
-			return newError(ErrBusy, "all slots of the worker of queue %q are hung: %s", w.name, cause)
-		}
-	}
-	return nil
 }
 
 // report passes on an error that the worker survives. queue is empty if the error concerns all queues.

@@ -1,7 +1,6 @@
 package baton
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -69,7 +68,7 @@ func (a *attempt) acknowledge(signal error) error {
 		err = signal
 	}
 	a.reportRefusal(err)
-	// A quota or a write guard can refuse the results and follow-ups. The job must not stay claimed.
+	// The server can refuse guarded results or an invalid follow-up. The job must not stay claimed.
 	if isRefusal(refusal) && (writes || !gone) {
 		a.failRefused(refusal)
 	}
@@ -93,8 +92,11 @@ func (a *attempt) failRefused(refusal error) { a.reportUnlessLost(a.send("fail",
 
 // failure returns the fields of a FailJob request.
 func (a *attempt) failure(cause error) object {
-	// A worker's limit of 1 would dead-letter the job in spite of its own limit.
-	body := object{"reason": displayText(cause), "attempts": cmp.Or(a.ownAttempts, a.w.attemptLimit(a.source))}
+	body := object{"reason": displayText(cause)}
+	if a.w.attempts != 0 {
+		// A worker's limit of 1 would dead-letter the job in spite of its own limit.
+		body["attempts"] = a.maxAttempts
+	}
 	if reason, trace := splitStackTrace(cause); trace != "" {
 		if len(trace) > stackTraceMax {
 			trace = trace[:stackTraceMax/2] + "\n...\n" + trace[len(trace)-stackTraceMax/2:]

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"sync/atomic"
 	"time"
 )
 
@@ -16,8 +15,7 @@ const claimBatchMax = 60
 type source struct {
 	c       *Client
 	name    string
-	handler Handler                     // includes the middleware
-	policy  atomic.Pointer[QueuePolicy] // nil before the first response
+	handler Handler // includes the middleware
 }
 
 func (w *worker) addSource(route Route) error {
@@ -33,8 +31,6 @@ func (w *worker) addSource(route Route) error {
 	w.weights = append(w.weights, object{"queue": route.Queue, "weight": cmp.Or(route.Weight, 1)})
 	return nil
 }
-
-func (src *source) setPolicy(stored wirePolicy) { src.policy.Store(new(stored.toPolicy())) }
 
 // claimJobs polls until ctx ends, or until an error that retrying does not fix.
 func (w *worker) claimJobs(ctx context.Context) error {
@@ -112,26 +108,18 @@ func (w *worker) pollOnly(ctx context.Context, src *source) (err error) {
 
 // selectSource waits until one of the queues has a job. It returns nil if none has one in time.
 func (w *worker) selectSource(ctx context.Context) (*source, error) {
-	var response struct {
-		Queue  string
-		Policy wirePolicy
-	}
+	var response struct{ Queue string }
 	body := object{"queues": w.weights, "wait_ms": millis(longPoll)}
 	req := request{path: "/v1/queue/select", body: body, lane: laneLong, wait: longPoll, persistent: true}
 	if _, err := w.c.t.call(ctx, req, &response); err != nil {
 		return nil, err
 	}
-	src := w.sources[response.Queue]
-	if src != nil {
-		src.setPolicy(response.Policy)
-	}
-	return src, nil
+	return w.sources[response.Queue], nil
 }
 
 type pollResponse struct {
-	Jobs   []wireJob
-	Lost   []string
-	Policy wirePolicy
+	Jobs []wireJob
+	Lost []string
 }
 
 // claimFrom claims up to most jobs for the free slots, and starts their handlers.
@@ -149,7 +137,7 @@ func (w *worker) claimFrom(ctx context.Context, src *source, most int, wait time
 			// The next poll opens a new session.
 			return 0, nil
 		}
-		if req.id == "" || !detailsOf(err).inDoubt {
+		if !detailsOf(err).inDoubt {
 			return 0, err
 		}
 		// The poll may have claimed jobs, which would stay claimed for as long as the session lives.
@@ -207,39 +195,28 @@ func (w *worker) acknowledgeAndClaim(stopping context.Context, src *source, held
 }
 
 func (w *worker) claimRequest(s *session, src *source, most int, wait time.Duration) request {
-	body := object{"queue": src.name, "session": s.id, "client_renews": true, "value": w.c.label, "most": 0}
-	req := request{path: "/v1/queue/next", body: body}
-	// A call claims nothing until the policy is known, because the limit on attempts depends on it.
-	if src.policy.Load() != nil {
-		body["most"], body["wait_ms"], body["attempts"] = most, millis(wait), w.attemptLimit(src)
-		req.id, req.lane, req.wait, req.persistent = newRequestID(), laneLong, wait, true
-		body["enforce_time_limit"], body["isolate"] = true, true
-		body["time_limit_ms"] = min(millis(w.timeLimit), math.MaxUint32)
+	body := object{
+		"queue": src.name, "session": s.id, "client_renews": true, "value": w.c.label,
+		"most": most, "wait_ms": millis(wait), "attempts": w.attempts, "isolate": true,
+		"enforce_time_limit": true, "time_limit_ms": min(millis(w.timeLimit), math.MaxUint32),
 	}
-	return req
+	return request{
+		path: "/v1/queue/next", body: body, id: newRequestID(), lane: laneLong, wait: wait, persistent: true,
+	}
 }
 
 // startJobs applies the response to a claim of up to most jobs.
 func (w *worker) startJobs(ctx context.Context, s *session, src *source, most int, response pollResponse) {
-	src.setPolicy(response.Policy)
 	w.hasBacklog = len(response.Jobs) == most
 	if len(w.sources) == 1 {
 		w.outbox.open()
 	}
 	for _, job := range response.Jobs {
 		c := s.newClaim(context.WithoutCancel(ctx), claimID{src.name, job.ID, job.Token}, claimTerms{
-			source: src, ownAttempts: job.MaxAttempts, timeLimit: fromMillis(job.TimeLimit),
+			source: src, maxAttempts: job.MaxAttempts, timeLimit: fromMillis(job.TimeLimit),
 		})
 		if a := w.start(ctx, job, c); job.Isolated {
 			w.suspect = a
 		}
 	}
-}
-
-// attemptLimit returns the attempts field of a request, in which 0 selects the policy's limit.
-func (w *worker) attemptLimit(src *source) int {
-	if w.attempts == 0 && src.policy.Load().Attempts == 0 {
-		return defaultAttempts
-	}
-	return w.attempts
 }

@@ -31,6 +31,9 @@ func fromBytes(data []byte) string {
 func (d *driver) push(ctx context.Context, c command, done event) error {
 	options := []baton.PushOption{baton.JobGroup(c.Group), baton.JobKey(c.Key), baton.JobAttempts(c.Attempts)}
 	options = append(options, baton.Tenant(c.Tenant), baton.PartOf(c.PartOf), baton.After(c.After))
+	if c.AllowDeadParts {
+		options = append(options, baton.AllowDeadParts())
+	}
 	if c.Replace {
 		options = append(options, baton.OnDuplicate(baton.DuplicateReplace))
 	}
@@ -42,6 +45,10 @@ func (d *driver) push(ctx context.Context, c command, done event) error {
 func (d *driver) runWorker(ctx context.Context, c command) error {
 	handler := func(ctx context.Context, job *baton.Job[[]byte]) error {
 		started := event{"job": job.ID, "payload": fromBytes(job.Payload), "attempt": job.Attempt, "last_error": job.LastError}
+		started["max_attempts"] = job.MaxAttempts
+		if b := job.Batch; b != nil {
+			started["batch"] = event{"total": b.Total, "finished": b.Finished, "dead": b.Dead}
+		}
 		return d.run(c, &work{ctx: ctx, job: job, check: job.Check}, job.Token, started)
 	}
 	var routes []baton.Route

@@ -36,6 +36,8 @@ type command struct {
 	Stall                                          int  `json:"stall_ms"`
 	BackgroundRelease                              bool `json:"background_release"`
 	Grace                                          int  `json:"grace_ms"`
+	Job                                            string
+	AllowDeadParts                                 bool `json:"allow_dead_parts"`
 }
 
 type event map[string]any
@@ -85,6 +87,10 @@ var errorNames = []struct {
 	{baton.ErrUnsupported, "Unsupported"},
 	{baton.ErrInvalid, "Invalid"},
 	{baton.ErrClosed, "Closed"},
+	{baton.ErrJobDead, "JobDead"},
+	{baton.ErrNotFound, "NotFound"},
+	{baton.ErrQueueFull, "QueueFull"},
+	{baton.ErrQuotaExceeded, "QuotaExceeded"},
 	{context.Canceled, "Cancelled"},
 }
 
@@ -213,6 +219,8 @@ func (d *driver) execute(ctx context.Context, c command, done event) error {
 		}
 	case "push":
 		return d.push(ctx, c, done)
+	case "wait":
+		return d.client.Queue(c.Queue).Wait(ctx, c.Job, nil)
 	case "work":
 		return d.runWorker(ctx, c)
 	case "shards":
