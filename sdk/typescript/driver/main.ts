@@ -43,6 +43,8 @@ interface Command {
   tenant?: string;
   part_of?: string;
   after?: string;
+  allow_dead_parts?: boolean;
+  job: string;
   run?: string;
   try?: boolean;
   background_release?: boolean;
@@ -108,8 +110,9 @@ function enqueue(work: Work, action: Action): void {
   work.wake?.();
 }
 
-function describeJob({ id, bytes, attempt, lastError }: Job<unknown>): object {
-  return { job: id, payload: Buffer.from(bytes).toString("latin1"), attempt, last_error: lastError };
+function describeJob({ id, bytes, attempt, maxAttempts, lastError, batch }: Job<unknown>): object {
+  const payload = Buffer.from(bytes).toString("latin1");
+  return { job: id, payload, attempt, max_attempts: maxAttempts === Infinity ? 0 : maxAttempts, last_error: lastError, batch };
 }
 
 function start({ id, op }: Command, subject: Work["subject"]): Work {
@@ -259,11 +262,23 @@ async function execute(client: Client, command: Command, signal: AbortSignal): P
       break;
     }
     case "push": {
-      const { group, key, attempts, replace, tenant, part_of: partOf, after } = command;
-      const options = { group, key, attempts, tenant, partOf, after, onDuplicate: replace ? "REPLACE" : "SKIP" } as const;
+      const { group, key, attempts, replace, tenant, part_of: partOf, after, allow_dead_parts: allowDeadParts } = command;
+      const options = {
+        group,
+        key,
+        attempts,
+        tenant,
+        partOf,
+        after,
+        allowDeadParts,
+        onDuplicate: replace ? "REPLACE" : "SKIP",
+      } as const;
       const pushed = await client.queue(command.queue, { encoding: "bytes" }).push(Buffer.from(command.payload, "latin1"), options);
       return { job: pushed.id, existed: pushed.existed };
     }
+    case "wait":
+      await client.queue(command.queue, { encoding: "bytes" }).wait(command.job);
+      break;
     case "work": {
       const onError = (error: unknown): void => emit({ id, event: "error", ...describe(error) });
       const options = { concurrency: command.concurrency, grace: command.grace_ms, signal, onError };

@@ -1,7 +1,7 @@
 // One attempt at a job: from its claim to the delivery of its outcome.
 
-import { isAborted, onAbort, race, TIMED_OUT } from "./async.js";
-import { Claim, type Terms } from "./claim.js";
+import { after, isAborted, onAbort, race, TIMED_OUT, type Cleanup } from "./async.js";
+import { Claim } from "./claim.js";
 import { now } from "./clock.js";
 import type { Core } from "./core.js";
 import { Closed, describeError, hasReason, Lost, messageOf, OutcomeUnknown, printable } from "./errors.js";
@@ -10,6 +10,7 @@ import { Job, JobFailed, Postpone } from "./job.js";
 import type { Encoding } from "./payload.js";
 import type { Session } from "./session.js";
 import type { Tenure } from "./tenure.js";
+import { checkResult } from "./unfinished.js";
 import { show } from "./validate.js";
 import * as wire from "./wire.js";
 
@@ -33,6 +34,12 @@ export interface Host {
   graceOver: AbortSignal;
   /** Aborts when the worker no longer waits for its handlers. */
   abandoned: AbortSignal;
+  /** Aborts when the worker no longer waits for its hung handlers. */
+  dropsHung: AbortSignal;
+  /** The worker's option `attempts`. */
+  attempts: number | undefined;
+  /** Frees the slot of an attempt whose handler is hung. */
+  addHung(attempt: Attempt): void;
   /** Retries a write until the server decides it, one of `signals` aborts, or the worker has stopped. */
   deliver(path: string, body: object, signals?: AbortSignal[]): Promise<unknown>;
   /** Acknowledges a job together with the worker's next claim. Resolves with false if the attempt must send it separately. */
@@ -56,41 +63,33 @@ export class Attempt {
   readonly claim: Claim;
   /** Whether the job is suspected of crashing its workers. */
   readonly isIsolated: boolean;
-  /** Resolves when the outcome has been reported. A handler that is past its time limit may still run. */
+  /** Resolves when the outcome has been reported, or no longer counts. The handler may still run. */
   readonly settled: PromiseWithResolvers<void> = Promise.withResolvers();
   /** Whether the outcome is being reported. */
   isSettling = false;
   readonly #host: Host;
   readonly #source: Source;
-  readonly #terms: Terms;
   readonly #message: wire.Job;
   readonly #job: Job<unknown>;
   /** When the server started to count the time limit, or a little later. */
   #began = now();
   #isHandling = false;
-  /** When the handler was told that it has exceeded its time limit. */
-  #timedOut = Infinity;
+  /** Resolves when the handler ends or is hung. */
+  readonly #ending = Promise.withResolvers<Ending>();
+  #cancelHangTimer: Cleanup | undefined;
 
-  constructor(host: Host, session: Session, source: Source, terms: Terms, message: wire.Job) {
+  constructor(host: Host, session: Session, source: Source, message: wire.Job) {
     this.claim = new Claim(session, source.queue, message);
     this.isIsolated = message.isolated ?? false;
     this.#host = host;
     this.#source = source;
-    this.#terms = terms;
     this.#message = message;
-    this.#job = new Job(host.core, message, source.encoding, this.claim, terms);
+    this.#job = new Job(host.core, message, source.encoding, this.claim);
   }
 
   /** Whether waiting to start has used up half of the time that the server allows. */
   get isStale(): boolean {
     return this.#lateness() > this.#limit / 2;
-  }
-
-  /** Whether the handler ignores its time limit or the cancellation of its job. */
-  get isHung(): boolean {
-    const { dismissal } = this.claim;
-    const cancelled = dismissal?.error.code === "JOB_REMOVED" ? dismissal.at : Infinity;
-    return this.#isHandling && now() >= Math.min(this.#timedOut, cancelled) + HUNG_AFTER;
   }
 
   /** Waits for the worker's other jobs, oldest first, and starts a suspect's attempt. Returns false if the job must not run. */
@@ -129,10 +128,10 @@ export class Attempt {
     this.claim.session.removeClaim(this.claim);
   }
 
-  /** Runs the handler and reports the outcome. Resolves once the job no longer needs its slot. Never rejects. */
+  /** Runs the handler and reports the outcome. Resolves once the worker need not wait for either. Never rejects. */
   async run(): Promise<void> {
     const { claim } = this;
-    const { core, enclosing, graceOver } = this.#host;
+    const { core, enclosing, graceOver, dropsHung } = this.#host;
     const { settings } = core;
     if (this.#limit < Infinity) this.#setLimit(this.#limit - this.#lateness());
     claim.dependOn(enclosing);
@@ -141,8 +140,9 @@ export class Attempt {
       settings.hooks.length > 0
         ? observe(settings, { kind: "job", resource: "queue", name: claim.queue, token: claim.token, jobId: claim.id })
         : undefined;
-    const handled = this.#handle();
-    const ending = await this.#supervise(handled);
+    claim.onRemoved = () => this.#watchForHang();
+    const handled = this.#handle().then(this.#ending.resolve);
+    const ending = await this.#supervise(this.#ending.promise);
     unsubscribe();
     this.isSettling = true;
     try {
@@ -154,9 +154,26 @@ export class Attempt {
     }
     this.isSettling = false;
     this.settled.resolve();
-    if (ending.kind === "overdue") await race(handled, [graceOver]).catch(() => undefined);
+    if (this.#isHandling && this.#cancelHangTimer) {
+      await race(this.#ending.promise, [graceOver])
+        .then(() => race(handled, [graceOver, dropsHung]))
+        .catch(() => core.giveUp(claim));
+    }
+    this.#cancelHangTimer?.();
     // A session that is presumed lost is closed once it has no claims.
     claim.session.removeClaim(claim);
+  }
+
+  /** Frees the slot of a handler whose outcome no longer counts, unless the handler returns in time. */
+  #watchForHang(): void {
+    this.#cancelHangTimer ??= after(HUNG_AFTER, () => {
+      if (!this.#isHandling) return;
+      const { core } = this.#host;
+      core.settings.warn(`the handler of ${this.claim.description} is hung, and no longer counts towards the concurrency`);
+      this.#ending.resolve({ kind: "threw", error: this.claim.dismissal });
+      this.settled.resolve();
+      this.#host.addHung(this);
+    });
   }
 
   /** The server resolves the limit from those of the job, the worker and the policy. */
@@ -184,7 +201,7 @@ export class Attempt {
     try {
       // An earlier handler of the same batch may have blocked the event loop.
       this.#job.check();
-      await claim.session.runHandler(() => this.#host.core.perform(claim, () => this.#source.handler(this.#job)));
+      checkResult(await claim.session.runHandler(() => this.#host.core.perform(claim, () => this.#source.handler(this.#job))));
       return { kind: "returned" };
     } catch (error) {
       return { kind: "threw", error: inspectable(error) };
@@ -207,7 +224,7 @@ export class Attempt {
       if (claim.untilLimit <= 0 && !(await this.#adoptExtension())) {
         const error = this.#overdue();
         claim.lose(error);
-        this.#timedOut = now();
+        this.#watchForHang();
         return { kind: "overdue", error };
       }
       if (ending !== TIMED_OUT) return ending;
@@ -217,7 +234,7 @@ export class Attempt {
   /** Adopts a time limit that an operator has extended. Returns whether there is one. */
   async #adoptExtension(): Promise<boolean> {
     const { claim } = this;
-    if (claim.dismissal?.error.code === "TIME_LIMIT") return false;
+    if (claim.dismissal?.code === "TIME_LIMIT") return false;
     const [asked, body] = [now(), { queue: claim.queue, id: claim.id }];
     const info = await this.#host.core.transport
       .call<wire.JobInfo>("/v1/queue/job", body, { timeout: EXTENSION_TIMEOUT })
@@ -301,7 +318,7 @@ export class Attempt {
     return this.#send("fail", {
       reason: wire.displayText(chosen ? messageOf(chosen) : describeError(error)),
       // A worker's limit of 1 would dead-letter the job in spite of its own limit.
-      attempts: chosen?.permanent ? 1 : this.#message.max_attempts || this.#terms.attempts,
+      attempts: chosen?.permanent ? 1 : this.#host.attempts && this.#message.max_attempts,
       retry_ms: chosen?.retryIn,
       stack_trace: stackTrace,
     });

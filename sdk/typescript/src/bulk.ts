@@ -36,13 +36,17 @@ export class PartlyPushed extends BatonError {
 /** @internal Passes the encoded jobs to `push` in order, one part at a time. */
 export async function pushInParts(
   jobs: readonly object[],
-  push: (part: object[]) => Promise<Pushed[]>,
+  push: (part: object[], admission: object) => Promise<Pushed[]>,
   wholeBytesMax = WHOLE_BYTES_MAX,
 ): Promise<Pushed[]> {
   const pushed: Pushed[] = [];
+  let remaining = jobs.length;
   for (const part of split(jobs, wholeBytesMax)) {
+    // The first request reserves nothing, but is refused unless the whole list fits.
+    const admitted = remaining < jobs.length || undefined;
+    remaining -= part.length;
     try {
-      pushed.push(...(await push(part)));
+      pushed.push(...(await push(part, { admitted, remaining: remaining || undefined })));
     } catch (cause) {
       const isTooLarge = cause instanceof Invalid && TOO_LARGE.test(cause.message);
       if (isTooLarge && part.length === jobs.length && split(jobs, 0).length > 1) return pushInParts(jobs, push, 0);

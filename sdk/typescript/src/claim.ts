@@ -1,6 +1,6 @@
 // A worker's claim on a job, and its time limit.
 
-import { now, Stopwatch } from "./clock.js";
+import { Stopwatch } from "./clock.js";
 import { Effects } from "./effects.js";
 import { Lost } from "./errors.js";
 import { Run } from "./run.js";
@@ -9,13 +9,6 @@ import { Tenure } from "./tenure.js";
 import { show } from "./validate.js";
 import * as wire from "./wire.js";
 
-/** @internal The settings under which a queue's jobs are claimed, from the worker's options and the last poll. */
-export interface Terms {
-  /** The field `attempts` of a request, in which undefined selects the policy's limit. */
-  attempts: number | undefined;
-  maxAttempts: number;
-}
-
 /** @internal A claim on a job, until its handler has returned. */
 export class Claim extends Tenure<Session> implements TrackedClaim {
   override readonly isHandler = true;
@@ -23,7 +16,9 @@ export class Claim extends Tenure<Session> implements TrackedClaim {
   readonly token: bigint;
   readonly effects = new Effects();
   /** Set when the handler is told to stop: on a loss, or after the grace period of a stopping worker. */
-  dismissal: { error: Lost; at: number } | undefined;
+  dismissal: Lost | undefined;
+  /** Called when the job is cancelled, or another client ends the claim. */
+  onRemoved: (() => void) | undefined;
   readonly #run = new Run(() => this.#ended());
   #timeLimit: { age: Stopwatch; ms: number; slack: number; error: () => Lost } | undefined;
 
@@ -74,7 +69,8 @@ export class Claim extends Tenure<Session> implements TrackedClaim {
 
   /** Asks the handler to give up. The claim stays valid, so the handler may still finish the job. */
   dismiss(error: Lost): void {
-    this.dismissal ??= { error, at: now() };
+    this.dismissal ??= error;
+    if (error.code === "JOB_REMOVED") this.onRemoved?.();
     this.#run.stop(error);
   }
 

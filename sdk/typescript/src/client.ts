@@ -23,7 +23,7 @@ const HEALTH_TIMEOUT = 2000;
 export interface Health {
   /**
    * Whether the state is `connected`, no background work is retrying after an error, and no worker
-   * has only hung handlers.
+   * has too many hung handlers.
    */
   healthy: boolean;
   state: SessionState;

@@ -95,6 +95,12 @@ export class Core {
     }
   }
 
+  /** Stops `close` from waiting for a handler whose outcome no longer counts. */
+  giveUp(tenure: Tenure): void {
+    this.#running.delete(tenure);
+    this.#progress?.resolve();
+  }
+
   /** Whether one of `tenures` is running work of this client. */
   isRunning(tenures: readonly Tenure[]): boolean {
     return tenures.some((tenure) => this.#running.has(tenure));

@@ -55,12 +55,7 @@ export class Effects {
 
   /** Returns the fields of `AcknowledgeJobRequest`. */
   toFields(): object {
-    return {
-      results: this.results,
-      output: this.#output,
-      follow_ups: this.#followUps,
-      exceed_capacity: this.#followUps.length > 0,
-    };
+    return { results: this.results, output: this.#output, follow_ups: this.#followUps };
   }
 }
 

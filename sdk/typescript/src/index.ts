@@ -40,7 +40,7 @@ export {
 export type { Hold, HoldOptions, Write } from "./hold.js";
 export type { Completion, Hook, Operation, Outcome, SessionState } from "./hooks.js";
 export type { Blocker, LockStatus, Participant } from "./inspection.js";
-export { JobFailed, Postpone, type Job, type JobFailedOptions, type JobInfo } from "./job.js";
+export { JobFailed, Postpone, type BatchOutcome, type Job, type JobFailedOptions, type JobInfo } from "./job.js";
 export { JobDead, type JobFailure, type JobFilter, type JobStatus } from "./job-status.js";
 export type { KeyValueStore, PutOptions, WatchOptions } from "./kv.js";
 export type { CampaignOptions, Leader, Leadership, RunOptions } from "./leadership.js";

@@ -1,6 +1,6 @@
 // Jobs as handlers and operators see them.
 
-import type { Claim, Terms } from "./claim.js";
+import type { Claim } from "./claim.js";
 import type { Core } from "./core.js";
 import { runEffect } from "./effect.js";
 import { decodePayload, encodePayload, type Encoding } from "./payload.js";
@@ -10,6 +10,13 @@ import type { Queue } from "./queue.js";
 import * as validate from "./validate.js";
 import type { Value } from "./values.js";
 import * as wire from "./wire.js";
+
+/** The parts of the set that a job waits for. The counts are final once the job is released. */
+export interface BatchOutcome {
+  total: number;
+  finished: number;
+  dead: number;
+}
 
 /** A job in any state. */
 export class JobInfo<T> {
@@ -28,6 +35,8 @@ export class JobInfo<T> {
   readonly partOf: string;
   /** The set that the job waits for or has waited for, or empty. */
   readonly after: string;
+  /** Only for a job that waits or has waited for a set. */
+  readonly batch: BatchOutcome | undefined;
   /** Whether the job is dead, and a newer job with its key has been pushed. See `Queue.revive`. */
   readonly superseded: boolean;
   /** When the job was pushed, if its producer recorded that. For the job of a schedule, the time of its tick. */
@@ -48,6 +57,8 @@ export class JobInfo<T> {
     this.tenant = job.tenant ?? "";
     this.partOf = job.part_of ?? "";
     this.after = job.after ?? "";
+    const { total = 0, finished = 0, dead = 0 } = job.batch ?? {};
+    this.batch = job.batch && { total: Number(total), finished: Number(finished), dead: Number(dead) };
     this.superseded = job.superseded ?? false;
     this.enqueuedAt = wire.toDate(job.enqueued_ms);
     this.headers = job.headers ?? {};
@@ -72,7 +83,7 @@ export class Job<T> extends JobInfo<T> {
    * handler's end. Throw to give up.
    */
   declare readonly signal: AbortSignal;
-  /** Attempts after which the job is dead-lettered: its own limit, or else that of the worker or the queue's policy. */
+  /** Attempts after which the job is dead-lettered: its own limit, or else that of the worker or the queue's policy. `Infinity` if unlimited. */
   readonly maxAttempts: number;
   readonly #core: Core;
   readonly #claim: Claim;
@@ -80,7 +91,7 @@ export class Job<T> extends JobInfo<T> {
   #progress: ProgressReporter | undefined;
 
   /** @internal */
-  constructor(core: Core, job: wire.Job, encoding: Encoding, claim: Claim, terms: Terms) {
+  constructor(core: Core, job: wire.Job, encoding: Encoding, claim: Claim) {
     super(job, encoding);
     this.queue = claim.queue;
     this.token = claim.token;
@@ -91,7 +102,7 @@ export class Job<T> extends JobInfo<T> {
       enumerable: true,
       configurable: true,
     });
-    this.maxAttempts = job.max_attempts || terms.maxAttempts;
+    this.maxAttempts = job.max_attempts || Infinity;
     this.#core = core;
     this.#claim = claim;
     this.#encoding = encoding;
@@ -104,7 +115,7 @@ export class Job<T> extends JobInfo<T> {
 
   /** Throws `Lost` if the handler should stop. Reads the clock. */
   check(): void {
-    const loss = this.#claim.loss() ?? this.#claim.dismissal?.error;
+    const loss = this.#claim.loss() ?? this.#claim.dismissal;
     if (loss) throw loss;
   }
 
@@ -135,8 +146,8 @@ export class Job<T> extends JobInfo<T> {
 
   /**
    * Adds a follow-up: a job that is pushed atomically with the acknowledgement, and thus exactly once. If the server refuses it, the
-   * attempt fails. A full queue accepts follow-ups, and the server then withholds the next jobs of
-   * this job's queue until there is room.
+   * attempt fails. No capacity or quota refuses a follow-up: the server slows this job's queue
+   * instead.
    *
    * A follow-up inherits the headers `traceparent`, `tracestate` and `baggage` unless it has its own. A queue that is given by
    * name gets JSON, except that the job's own queue keeps its encoding.

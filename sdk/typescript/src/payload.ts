@@ -14,7 +14,8 @@ import * as wire from "./wire.js";
  */
 export type Encoding = "json" | "text" | "bytes";
 
-const UTF8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+/** Drops a byte order mark. */
+const UTF8 = new TextDecoder("utf-8", { fatal: true });
 
 /** @internal */
 export function encodePayload(payload: unknown, encoding: Encoding, field = "payload"): wire.Content {

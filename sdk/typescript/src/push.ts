@@ -41,6 +41,8 @@ export interface PushOptions {
   partOf?: string | undefined;
   /** Blocks the job until this set has no unfinished part. Prefer `pushBatch`. */
   after?: string | undefined;
+  /** Lets a job that waits for a set start once every part has finished or is dead. See `Job.batch`. */
+  allowDeadParts?: boolean | undefined;
 }
 
 export interface NewJob<T> extends PushOptions {
@@ -80,6 +82,7 @@ export interface EncodedJob extends wire.Content {
   tenant: string | undefined;
   part_of: string | undefined;
   after: string | undefined;
+  allow_dead_parts: true | undefined;
   allow_empty_set?: true;
 }
 
@@ -97,6 +100,7 @@ export const PUSH_RULES = {
   tenant: validate.text,
   partOf: validate.text,
   after: validate.text,
+  allowDeadParts: validate.flag,
 };
 
 /** @internal */
@@ -130,6 +134,7 @@ export function encodeJob(
     tenant: job.tenant || undefined,
     part_of: job.partOf || undefined,
     after: job.after || undefined,
+    allow_dead_parts: job.allowDeadParts || undefined,
     // V8 builds an object many times slower if fields follow a leading spread.
     ...encodePayload(job.payload, queue.encoding, field),
   };

@@ -48,7 +48,7 @@ export interface QueueStats {
 
 /** Settings that are stored with a queue. Durations are in milliseconds. */
 export interface QueuePolicy {
-  /** Attempts after which a job is dead-lettered. */
+  /** Attempts after which a job is dead-lettered. 0 means unlimited. Default: 25. */
   attempts?: number;
   /** Backoff after the first attempt. It doubles with each further attempt. */
   backoff?: number;
@@ -56,7 +56,7 @@ export interface QueuePolicy {
   jitterPercent?: number;
   /** Maximum duration of an attempt. */
   timeLimit?: number;
-  /** Maximum number of jobs, not counting dead ones. */
+  /** Maximum number of directly pushed jobs that are not dead. Follow-ups are counted apart. */
   capacity?: number;
   deadRetention?: number;
   /** Maximum number of claimed jobs, over all workers. */
@@ -69,6 +69,8 @@ export interface QueuePolicy {
   ratePeriod?: number;
   /** Maximum number of one tenant's jobs that run at once. Jobs without a tenant have no limit. */
   tenantConcurrency?: number;
+  /** How long the key of an acknowledged job stays in use, so that a repeated push adds nothing. */
+  uniqueFor?: number;
 }
 
 /** A queue's settings and job counts. */
@@ -78,7 +80,7 @@ export interface QueueInfo {
   paused: boolean;
   /** How long the oldest available job has waited, in milliseconds. */
   oldestAge: number | undefined;
-  /** The overfilled queue for which the server withholds this queue's jobs, or empty. */
+  /** A queue that this queue's follow-ups have overfilled, or empty. The tenants that feed it are slowed. */
   heldBackBy: string;
 }
 
@@ -109,6 +111,9 @@ export interface JobSetInfo {
   dead: number;
   /** ID of a job that waits for the set. */
   waitingJob: string;
+  /** As in `BatchOutcome`. */
+  total: number;
+  finished: number;
 }
 
 /** Changes to a policy. Null restores a setting's default. */
@@ -116,11 +121,10 @@ export type QueuePolicyChanges = { [Setting in keyof QueuePolicy]?: number | nul
 
 /** The server responds to a bulk call after the last job. A retry counts only its own changes. */
 const BULK_CALL = { wait: 20_000 };
-/** To the server, an empty name selects every job. */
-const NAME_FILTERS = { tenant: validate.nonEmpty, set: validate.nonEmpty };
+const NAME_FILTERS = { tenant: validate.text, set: validate.text };
 const STATE = validate.oneOf("AVAILABLE", "CLAIMED", "DELAYED", "BLOCKED", "DEAD", "COMPLETED");
 const POLICY: Record<keyof QueuePolicy, { field: string; rule: validate.Rule }> = {
-  attempts: { field: "attempts", rule: validate.integer(1) },
+  attempts: { field: "attempts", rule: validate.integer(0) },
   backoff: { field: "backoff_ms", rule: validate.duration },
   backoffMax: { field: "backoff_max_ms", rule: validate.duration },
   jitterPercent: { field: "jitter_percent", rule: validate.integer(0, 100) },
@@ -132,6 +136,7 @@ const POLICY: Record<keyof QueuePolicy, { field: string; rule: validate.Rule }> 
   rateLimit: { field: "rate_limit", rule: validate.integer(1) },
   ratePeriod: { field: "rate_period_ms", rule: validate.duration },
   tenantConcurrency: { field: "tenant_concurrency", rule: validate.integer(1) },
+  uniqueFor: { field: "unique_for_ms", rule: validate.duration },
 };
 const SETTINGS = Object.keys(POLICY) as (keyof QueuePolicy)[];
 
@@ -160,28 +165,31 @@ export class Queue<T> {
   }
 
   /**
-   * Enqueues any number of jobs in order. Up to 2 MiB of JSON go into one request, which enqueues none if a job is invalid or
-   * the queue is full. A larger batch, or one that is refused for its size, is sent in parts, and the failure of a later part
-   * rejects with `PartlyPushed`.
+   * Enqueues any number of jobs in order. The queue's capacity admits or refuses the whole list. Up
+   * to 2 MiB of JSON go into one request, which enqueues none if a job is invalid. A larger list, or
+   * one that is refused for its size, is sent in parts, and the failure of a later part rejects
+   * with `PartlyPushed`.
    */
   async pushMany(jobs: readonly NewJob<T>[]): Promise<Pushed[]> {
     NEW_JOBS(jobs, "jobs");
     const encoded = jobs.map((job, index) => this.#encode(job, `jobs[${index}].payload`));
-    return this.#pushInOrder(encoded, () => pushInParts(encoded, (part) => this.#pushAll(part)));
+    return this.#pushInOrder(encoded, () => pushInParts(encoded, this.#pushAll.bind(this)));
   }
 
   /**
    * Enqueues `parts`, and the jobs in `then`, which start once no part is unfinished. There may be
-   * no parts. A dead part blocks the waiting jobs until it is revived or deleted.
+   * no parts. A dead part blocks a waiting job that lacks `allowDeadParts`, until it is revived or
+   * deleted by ID.
    *
-   * A large batch takes several requests, as in `pushMany`, and the waiting jobs go last. Give the
-   * jobs keys to make the call safe to repeat: unfinished jobs are then not added twice.
+   * The batch is admitted and sent as in `pushMany`, and the waiting jobs go last. Give the jobs keys
+   * to make the call safe to repeat: it then adds no job that is unfinished, or within the policy's
+   * `uniqueFor`.
    */
   async pushBatch(parts: readonly NewJob<T>[], then: readonly NewJob<T>[]): Promise<PushedBatch> {
     const { set, jobs } = encodeBatch(this, parts, then, this.#core.settings.pushMiddleware);
     // The caller may reuse its array while the push is pending.
     const count = parts.length;
-    const pushed = await this.#pushInOrder(jobs, () => pushInParts(jobs, (part) => this.#pushAll(part)));
+    const pushed = await this.#pushInOrder(jobs, () => pushInParts(jobs, this.#pushAll.bind(this)));
     return { set, parts: pushed.slice(0, count), then: pushed.slice(count) };
   }
 
@@ -255,11 +263,13 @@ export class Queue<T> {
   async sets(): Promise<JobSetInfo[]> {
     type Response = { sets?: Partial<Record<string, string>>[] };
     const { sets = [] } = await this.#core.transport.call<Response>("/v1/queue/get", { queue: this.name });
-    return sets.map(({ name = "", parts = 0, dead = 0, waiting_job = "" }) => ({
+    return sets.map(({ name = "", parts = 0, dead = 0, waiting_job = "", total = 0, finished = 0 }) => ({
       name,
       parts: Number(parts),
       dead: Number(dead),
       waitingJob: waiting_job,
+      total: Number(total),
+      finished: Number(finished),
     }));
   }
 
@@ -283,7 +293,8 @@ export class Queue<T> {
     validate.options(filter, { states: validate.listOf(STATE), ...NAME_FILTERS });
     const { states, tenant, set } = filter;
     // A name that is undefined by mistake must not purge the whole queue.
-    if (isFilter && !tenant && !set) throw new Invalid("invalid filter: must have a tenant or a set; omit it to purge all jobs");
+    if (isFilter && (tenant ?? set) === undefined)
+      throw new Invalid("invalid filter: must have a tenant or a set; omit it to purge all jobs");
     // To the server, an empty list means the default.
     if (states?.length === 0) return 0;
     return Number((await this.#write<{ purged?: string }>("purge", { states, tenant, set }, BULK_CALL)).purged ?? 0);
@@ -327,6 +338,13 @@ export class Queue<T> {
     return (await this.#write<{ revived?: number }>("revive", fields, BULK_CALL)).revived ?? 0;
   }
 
+  /** Ends the delay or retry backoff of jobs, and returns how many became available. */
+  async runNow(ids: readonly string[]): Promise<number> {
+    validate.listOf(validate.nonEmpty)(ids, "ids");
+    if (ids.length === 0) return 0;
+    return (await this.#write<{ promoted?: number }>("run-now", { ids })).promoted ?? 0;
+  }
+
   /** Deletes jobs in any state, and returns how many it deleted. The worker of a claimed job loses its claim. */
   async cancel(ids: readonly string[]): Promise<number> {
     validate.listOf(validate.nonEmpty)(ids, "ids");
@@ -345,6 +363,9 @@ export class Queue<T> {
       priority: validate.priority,
       missed: validate.oneOf("SKIP", "LAST", "ALL"),
       overlap: validate.oneOf("ALLOW", "FORBID", "SERIALIZE"),
+      tenant: PUSH_RULES.tenant,
+      key: PUSH_RULES.key,
+      attempts: PUSH_RULES.attempts,
     });
     const { timeZone, ...fields } = options;
     return this.#setSchedule(name, { cron, time_zone: timeZone, ...fields, ...encodePayload(payload, this.encoding) });
@@ -391,8 +412,8 @@ export class Queue<T> {
     return this.#core.callOrder.run(orderNames(this.name, jobs), send, batchable);
   }
 
-  async #pushAll(jobs: object[]): Promise<Pushed[]> {
-    return (await this.#write<{ jobs?: Partial<Pushed>[] }>("push-all", { jobs })).jobs?.map(toPushed) ?? [];
+  async #pushAll(jobs: object[], admission?: object): Promise<Pushed[]> {
+    return (await this.#write<{ jobs?: Partial<Pushed>[] }>("push-all", { jobs, ...admission })).jobs?.map(toPushed) ?? [];
   }
 
   #batchable(job: EncodedJob): Batchable<EncodedJob, Pushed> | undefined {

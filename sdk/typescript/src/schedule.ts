@@ -14,10 +14,16 @@ export interface ScheduleOptions {
   timeZone?: string | undefined;
   /** Priority of each job, as in `push`. */
   priority?: number | undefined;
-  /** Default: `SKIP`. */
+  /** Default: `LAST`. */
   missed?: Missed | undefined;
   /** Default: `ALLOW`. */
   overlap?: Overlap | undefined;
+  /** Tenant of each job. */
+  tenant?: string | undefined;
+  /** Deduplication key of each job. A tick is skipped while an unfinished job has it. */
+  key?: string | undefined;
+  /** Limit on the attempts of each job, as in `push`. */
+  attempts?: number | undefined;
 }
 
 /** The outcome of a tick so far. */
@@ -40,6 +46,9 @@ export interface ScheduleMessage {
     missed?: Missed;
     overlap?: Overlap;
     paused?: boolean;
+    tenant?: string;
+    key?: string;
+    attempts?: number;
   };
   next_run_ms?: string;
   last_run?: { scheduled_ms?: string; job?: string; result?: ScheduleRun["result"]; detail?: string };
@@ -59,6 +68,9 @@ export class Schedule<T> {
   readonly priority: number | undefined;
   readonly missed: Missed;
   readonly overlap: Overlap;
+  readonly tenant: string;
+  readonly key: string;
+  readonly attempts: number | undefined;
   readonly paused: boolean;
   readonly nextRun: Date | undefined;
   readonly lastRun: ScheduleRun | undefined;
@@ -80,8 +92,11 @@ export class Schedule<T> {
     this.cron = schedule.cron ?? "";
     this.timeZone = schedule.time_zone ?? "";
     this.priority = schedule.priority;
-    this.missed = schedule.missed ?? "SKIP";
+    this.missed = schedule.missed ?? "LAST";
     this.overlap = schedule.overlap ?? "ALLOW";
+    this.tenant = schedule.tenant ?? "";
+    this.key = schedule.key ?? "";
+    this.attempts = schedule.attempts;
     this.paused = schedule.paused ?? false;
     this.nextRun = toDate(status.next_run_ms);
     this.lastRun = scheduledAt && { scheduledAt, jobId: run.job ?? "", result: run.result ?? "UNKNOWN", detail: run.detail ?? "" };

@@ -178,11 +178,11 @@ export class Session {
   }
 
   /** Runs a job handler. Concurrent handlers can starve the renewals together, so they start the standby thread. */
-  async runHandler(handler: () => Promise<unknown>): Promise<void> {
+  async runHandler<R>(handler: () => Promise<R>): Promise<R> {
     if (++this.#handlers > 1 && !this.#standby && this.isLive()) this.#startStandby();
     this.#allowStandby();
     try {
-      await handler();
+      return await handler();
     } finally {
       this.#handlers--;
       this.#allowStandby();

@@ -85,6 +85,7 @@ export interface Job extends Content {
   part_of?: string;
   after?: string;
   superseded?: boolean;
+  batch?: { total?: string; finished?: string; dead?: string };
   headers?: Record<string, string>;
 }
 

@@ -5,7 +5,6 @@ import { randomUUID } from "node:crypto";
 import { after, isAborted, onAbort, race, sleep, throwIfAborted, type Signals } from "./async.js";
 import { Attempt, START_WITHIN, type Host, type Source } from "./attempt.js";
 import { backoff, HEDGE_DELAY_MAX, type CallOptions } from "./call.js";
-import type { Terms } from "./claim.js";
 import { now } from "./clock.js";
 import type { Core } from "./core.js";
 import { Busy, Closed, Invalid, isPermanent, isTransient, Lost, messageOf, OutcomeUnknown, Unavailable } from "./errors.js";
@@ -17,6 +16,7 @@ import { RETRY_PAUSE, type Session } from "./session.js";
 import { detached, enclosing, startedBy, Tenure } from "./tenure.js";
 import { onTermination } from "./termination.js";
 import { POLL_WAIT } from "./transport.js";
+import { checkResult, runsWhenCalled } from "./unfinished.js";
 import * as validate from "./validate.js";
 import type * as wire from "./wire.js";
 
@@ -28,7 +28,8 @@ const OUTBOX_DELAY_MAX = 20;
 const OVERLAP_MIN = BATCH_MAX / 2;
 /** If starting a batch takes longer than this, claims do not overlap it: a response could wait unread while its time limits run. */
 const OVERLAP_DELAY_MAX = 250;
-const DEFAULT_ATTEMPTS = 25;
+/** A worker tolerates this many hung handlers, or one for each slot if that is more. */
+const HUNG_MAX = 32;
 const DEFAULT_GRACE = 30_000;
 /** Leaves time to return the jobs before Kubernetes, by default, kills the process after 30 s. */
 const DEFAULT_TERMINATION_GRACE = 25_000;
@@ -37,7 +38,10 @@ const GIVE_UP_TIMEOUT = 1000;
 /** Time for delivering an outcome after the grace period, which allows for one failover. */
 const LAST_DELIVERY_TIMEOUT = 2 * HEDGE_DELAY_MAX;
 
-/** Processes a job. Returning acknowledges the job, and throwing fails it. */
+/**
+ * Processes a job. Returning acknowledges the job, and throwing fails it, as does returning a
+ * generator or an unfinished stream. A generator function or a `done` parameter is `Invalid`.
+ */
 export type Handler<T> = (job: Job<T>) => unknown;
 
 /** Wraps a handler. It must await or return `next()`, and its own result decides the job's outcome. */
@@ -58,7 +62,7 @@ export class Route {
 
   /** @internal */
   constructor(source: Source, options: RouteOptions) {
-    validate.callable(source.handler, "handler");
+    runsWhenCalled(1)(source.handler, "handler");
     validate.options(options, { weight: validate.integer(1) });
     this.queue = source.queue;
     this.weight = options.weight ?? 1;
@@ -67,9 +71,9 @@ export class Route {
 }
 
 export interface WorkerOptions<T = unknown> {
-  /** Maximum number of concurrent handler calls. Default: 1. */
+  /** Maximum number of concurrent handler calls, apart from hung ones. Default: 1. */
   concurrency?: number | undefined;
-  /** Attempts after which a job is dead-lettered. Default: that of the queue's policy, or 25. */
+  /** Attempts after which a job is dead-lettered. Default: that of the queue's policy. */
   attempts?: number | undefined;
   /** Time in milliseconds after which a job's signal aborts and the attempt fails, even if the handler goes on. Default: that of the queue's policy, or none. */
   timeLimit?: number | undefined;
@@ -91,7 +95,6 @@ export interface WorkerOptions<T = unknown> {
 interface NextResponse {
   jobs?: wire.Job[];
   lost?: string[];
-  policy?: { attempts?: number };
 }
 
 /**
@@ -108,9 +111,11 @@ export class Worker<T = unknown> implements AsyncDisposable {
   readonly #graceOver = new AbortController();
   /** Aborts when the worker no longer waits for its handlers. */
   readonly #abandoned = new AbortController();
+  readonly #dropsHung = new AbortController();
   readonly #graceTimers: (() => void)[] = [];
-  /** The attempts that occupy a slot, each with the promise that frees it. */
+  /** The attempts that occupy a slot or are hung, each with the promise of its end. */
   readonly #running = new Map<Attempt, Promise<void>>();
+  readonly #hung = new Set<Attempt>();
   readonly #claims = new WeakSet<Tenure>();
   readonly #outbox = new Outbox<Attempt>();
   readonly #enclosing = enclosing();
@@ -122,8 +127,8 @@ export class Worker<T = unknown> implements AsyncDisposable {
   #isAwaited = false;
   #grace: number;
   #slotFreed: PromiseWithResolvers<void> = Promise.withResolvers();
-  /** The claim settings from the latest response. A worker of several queues refreshes them with each selection. */
-  #terms: Terms | undefined;
+  /** The error with which too many hung handlers have stopped the worker. */
+  #failure: Busy | undefined;
   /** Number of consecutive selections whose jobs other workers have claimed first. */
   #misses = 0;
   /** Number of jobs that can start in time, judging by the previous batch. */
@@ -148,7 +153,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
       grace: validate.timeout,
       signal: validate.signal,
       handleSignals: validate.flag,
-      middleware: validate.listOf(validate.callable),
+      middleware: validate.listOf(runsWhenCalled(2)),
       onError: validate.callable,
     });
     core.closing.throwIfAborted();
@@ -165,6 +170,9 @@ export class Worker<T = unknown> implements AsyncDisposable {
       stopping: this.#stopping.signal,
       graceOver: this.#graceOver.signal,
       abandoned: this.#abandoned.signal,
+      dropsHung: this.#dropsHung.signal,
+      attempts: options.attempts,
+      addHung: (attempt) => this.#addHung(attempt),
       deliver: (path, body, signals) =>
         this.#deliver(path, body, signals, { isCleanup: () => core.sessions.updateState() !== "connected" }),
       acknowledgeWithClaim: (attempt) => this.#acknowledgeWithClaim(attempt),
@@ -181,11 +189,13 @@ export class Worker<T = unknown> implements AsyncDisposable {
 
   /**
    * Resolves when the worker has stopped, and rejects if an enclosing hold is lost. Once this
-   * property has been read, `Denied`, `Invalid` and `Unsupported` also stop the worker and reject
-   * it. Until then the worker retries, and `Client.health` reports the error.
+   * property has been read, `Denied`, `Invalid`, `Unsupported` and too many hung handlers (`Busy`)
+   * also stop the worker and reject it. Until then the worker retries, and `Client.health` reports
+   * the error.
    */
   get done(): Promise<void> {
     this.#isAwaited = true;
+    this.#endIfHung();
     return this.#done;
   }
 
@@ -229,12 +239,13 @@ export class Worker<T = unknown> implements AsyncDisposable {
     const unsubscribe = onAbort(stopSignals, () => this.#beginStop());
     const restoreSignals = this.#options.handleSignals ? onTermination(() => this.#terminate()) : undefined;
     const signals = [this.#stopping.signal];
-    const checkHealth = (): Busy | undefined => this.#checkHealth();
+    const checkHealth = (): Busy | undefined => this.#hungError();
     this.#core.healthChecks.add(checkHealth);
     try {
       while (!isAborted(signals)) {
         try {
-          await this.#step();
+          const hung = this.#hungError();
+          await (hung ? this.#pause(hung) : this.#step());
         } catch (error) {
           if (error === this.#stopping.signal.reason) break;
           // The jobs of a lost session report the loss themselves.
@@ -254,6 +265,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
       restoreSignals?.();
       this.#graceTimers.forEach((cancel) => cancel());
     }
+    if (this.#failure) throw this.#failure;
     const loss = this.#host.enclosingLoss();
     if (loss) {
       this.#report(loss);
@@ -261,10 +273,34 @@ export class Worker<T = unknown> implements AsyncDisposable {
     }
   }
 
-  #checkHealth(): Busy | undefined {
-    if ([...this.#running.keys()].filter(({ isHung }) => isHung).length < this.#concurrency) return undefined;
-    const cause = "their handlers ignore a time limit or a cancellation; restart the process";
-    return new Busy(`all slots of the worker of queue ${validate.show(this.#weights[0]?.queue)} are hung: ${cause}`);
+  #hungError(): Busy | undefined {
+    if (this.#hung.size <= Math.max(HUNG_MAX, this.#concurrency)) return undefined;
+    const handlers = `${this.#hung.size} handlers of the worker of queue ${validate.show(this.#weights[0]?.queue)}`;
+    const remedy = "restart the process, and give their blocking calls a timeout";
+    return new Busy(`${handlers} are hung: they ignore a time limit or a cancellation; ${remedy}`);
+  }
+
+  #addHung(attempt: Attempt): void {
+    this.#hung.add(attempt);
+    this.#slotFreed.resolve();
+    this.#endIfHung();
+  }
+
+  #endIfHung(): void {
+    if (!this.#isAwaited || this.#stopping.signal.aborted) return;
+    this.#failure = this.#hungError();
+    if (!this.#failure) return;
+    this.#beginStop();
+    this.#dropsHung.abort();
+    this.#report(this.#failure);
+  }
+
+  /** A background worker only stops claiming, because nobody would notice its end. */
+  async #pause(error: Busy): Promise<void> {
+    this.#report(error);
+    this.#retries.fail(error);
+    await this.#outbox.bypass(sleep(this.#retries.delay, [this.#stopping.signal]));
+    this.#retries.clear();
   }
 
   get #concurrency(): number {
@@ -283,18 +319,18 @@ export class Worker<T = unknown> implements AsyncDisposable {
 
   /** Number of slots that are free, or that the next claim frees with its acknowledgements. */
   get #free(): number {
-    return this.#concurrency - this.#running.size + this.#outbox.size;
+    return this.#concurrency - this.#running.size + this.#hung.size + this.#outbox.size;
   }
 
   /** Waits for a free slot, or claims jobs for the free slots. */
   async #step(): Promise<void> {
-    const [only, session, terms] = [this.#only, this.#session, this.#terms];
-    const mayExchange = terms && session?.isLive();
+    const [only, session] = [this.#only, this.#session];
+    const mayExchange = session?.isLive();
     if (!mayExchange) this.#outbox.release();
     if (this.#free <= 0) await race((this.#slotFreed = Promise.withResolvers()).promise, [this.#stopping.signal]);
     else if (!only) await this.#selectAndClaim();
     else if (session && mayExchange && (this.#hasBacklog || this.#outbox.size > 0)) {
-      await this.#dispatch(await session.trackPoll(this.#exchange(session, only, terms, this.#free)));
+      await this.#dispatch(await session.trackPoll(this.#exchange(session, only, this.#free)));
     } else await this.#dispatch(await this.#outbox.bypass(this.#claim(only, BATCH_MAX, this.#pollWait)));
   }
 
@@ -308,11 +344,11 @@ export class Worker<T = unknown> implements AsyncDisposable {
    * Acknowledges the jobs in the outbox and claims new ones, without waiting. If the server refuses the call, the acknowledgements and
    * the next claim are sent separately, and each reports its own error.
    */
-  async #exchange(session: Session, source: Source, terms: Terms, free: number): Promise<Attempt[]> {
+  async #exchange(session: Session, source: Source, free: number): Promise<Attempt[]> {
     const most = Math.min(free, this.#batchMax);
     const done = this.#outbox.take();
     const acknowledge = done.map(({ item: { claim } }) => ({ id: claim.id, fencing_token: claim.token.toString() }));
-    const body = { acknowledge, ...this.#claimRequest(session, source, terms, most) };
+    const body = { acknowledge, ...this.#claimRequest(session, source, most) };
     // A stop does not cancel the call, because its response is the only record of what it has acknowledged and claimed.
     const until = done.length > 0 ? [] : [session.period];
     const response = await this.#deliver(NEXT_PATH, body, until, { isOptional: true, isUrgent: true }).catch(() => undefined);
@@ -334,10 +370,9 @@ export class Worker<T = unknown> implements AsyncDisposable {
     const [signals, wait] = [[this.#stopping.signal], this.#pollWait];
     const body = { queues: this.#weights, wait_ms: wait };
     const options = { wait, isPoll: wait > 0, timeout: Infinity, signals };
-    const response = await this.#core.transport.call<NextResponse & { queue?: string }>("/v1/queue/select", body, options);
+    const response = await this.#core.transport.call<{ queue?: string }>("/v1/queue/select", body, options);
     const source = this.#sources.get(response.queue ?? "");
     if (!source) return this.#retries.clear();
-    this.#terms = this.#readTerms(response);
     // One selection must not fill all slots. The cap is the same for every queue, because the selection is already weighted.
     const claimed = await this.#claim(source, Math.ceil(this.#concurrency / 4), 0);
     await this.#dispatch(claimed);
@@ -350,11 +385,8 @@ export class Worker<T = unknown> implements AsyncDisposable {
   async #claim(source: Source, cap: number, wait: number): Promise<Attempt[]> {
     const signals = [this.#stopping.signal];
     const session = await this.#core.sessions.current(signals, this.#core.settings.commandTimeout);
-    // The fields of a claim depend on the policy.
-    const body = { queue: source.queue, session: session.id, client_renews: true, most: 0 };
-    this.#terms ??= this.#readTerms(await this.#core.transport.call<NextResponse>(NEXT_PATH, body, { signals }));
     const most = Math.min(cap, this.#free, this.#batchMax);
-    return session.trackPoll(this.#poll(session, source, this.#terms, most, wait));
+    return session.trackPoll(this.#poll(session, source, most, wait));
   }
 
   /** Starts a batch, followed by the batches that are claimed meanwhile. */
@@ -378,21 +410,21 @@ export class Worker<T = unknown> implements AsyncDisposable {
   #claimAhead(session: Session, reserved: number): Promise<Attempt[]> | undefined {
     const free = this.#free - reserved;
     if (Math.min(free, reserved) < OVERLAP_MIN || !this.#hasBacklog || !this.#startsPromptly) return undefined;
-    const [only, terms] = [this.#only, this.#terms];
-    if (!only || !terms || this.#stopping.signal.aborted || !session.isLive()) return undefined;
-    const ahead = session.trackPoll(this.#exchange(session, only, terms, free));
+    const only = this.#only;
+    if (!only || this.#hungError() || this.#stopping.signal.aborted || !session.isLive()) return undefined;
+    const ahead = session.trackPoll(this.#exchange(session, only, free));
     // The caller handles a rejection only after it has started the batch.
     ahead.catch(() => undefined);
     return ahead;
   }
 
-  #claimRequest(session: Session, source: Source, terms: Terms, most: number): object {
+  #claimRequest(session: Session, source: Source, most: number): object {
     return {
       queue: source.queue,
       session: session.id,
       client_renews: true,
       most,
-      attempts: terms.attempts,
+      attempts: this.#options.attempts,
       value: this.#core.settings.label,
       enforce_time_limit: true,
       time_limit_ms: this.#options.timeLimit,
@@ -401,22 +433,16 @@ export class Worker<T = unknown> implements AsyncDisposable {
   }
 
   #readClaims(session: Session, source: Source, most: number, response: NextResponse): Attempt[] {
-    const terms = (this.#terms = this.#readTerms(response));
     this.#retries.clear();
     this.#session = session;
     this.#hasBacklog = response.jobs?.length === most;
-    return response.jobs?.map((job) => new Attempt(this.#host, session, source, terms, job)) ?? [];
-  }
-
-  #readTerms({ policy = {} }: NextResponse): Terms {
-    const attempts = this.#options.attempts ?? (policy.attempts ? undefined : DEFAULT_ATTEMPTS);
-    return { attempts, maxAttempts: attempts ?? policy.attempts ?? DEFAULT_ATTEMPTS };
+    return response.jobs?.map((job) => new Attempt(this.#host, session, source, job)) ?? [];
   }
 
   /** Claims jobs. If the poll fails, returns whatever it claimed to the queue, since a claim lasts as long as the session. */
-  async #poll(session: Session, source: Source, terms: Terms, most: number, wait: number): Promise<Attempt[]> {
+  async #poll(session: Session, source: Source, most: number, wait: number): Promise<Attempt[]> {
     const requestId = randomUUID();
-    const body = { ...this.#claimRequest(session, source, terms, most), wait_ms: wait };
+    const body = { ...this.#claimRequest(session, source, most), wait_ms: wait };
     const claim = (response: NextResponse): Attempt[] => this.#readClaims(session, source, most, response);
     try {
       const options = { requestId, wait, isPoll: wait > 0, timeout: Infinity, signals: [this.#stopping.signal, session.period] };
@@ -470,6 +496,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
     this.#claims.add(attempt.claim);
     const running = attempt.run().finally(() => {
       this.#running.delete(attempt);
+      this.#hung.delete(attempt);
       this.#slotFreed.resolve();
     });
     this.#running.set(attempt, running);
@@ -511,7 +538,10 @@ export class Worker<T = unknown> implements AsyncDisposable {
 }
 
 function wrap(handler: Handler<unknown>, middleware: readonly Middleware[]): Handler<unknown> {
-  return middleware.reduceRight<Handler<unknown>>((inner, outer) => (job) => outer(job, async () => await inner(job)), handler);
+  return middleware.reduceRight<Handler<unknown>>(
+    (inner, outer) => (job) => outer(job, async () => checkResult(await inner(job))),
+    handler,
+  );
 }
 
 function giveBack(attempts: Attempt[]): Promise<unknown> {

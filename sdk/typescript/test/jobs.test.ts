@@ -171,3 +171,51 @@ test("info shows the policy and a pause", async (t) => {
   await queue.resume();
   assert.equal((await queue.info()).paused, false);
 });
+
+test("a job has the limit on attempts that applies to it", async (t) => {
+  const cases = [
+    { limit: 25 },
+    { policy: 0, limit: Infinity },
+    { policy: 2, limit: 2 },
+    { policy: 2, worker: 3, limit: 3 },
+    { policy: 2, worker: 3, own: 4, limit: 4 },
+  ];
+  for (const { policy = null, worker, own, limit } of cases) {
+    const queue = await newQueue(t);
+    await queue.setPolicy({ attempts: policy });
+    await queue.push(1, { attempts: own });
+    assert.equal(await new Promise((resolve) => queue.work((job) => resolve(job.maxAttempts), { attempts: worker })), limit);
+  }
+});
+
+test("runNow ends the delay of only the given jobs", async (t) => {
+  const queue = await newQueue(t);
+  const { id } = await queue.push(1, { delay: 3_600_000 });
+  await queue.push(2, { delay: 3_600_000 });
+  assert.deepEqual([await queue.runNow([id]), (await queue.job(id)).state, (await queue.stats()).delayed], [1, "AVAILABLE", 1]);
+});
+
+test("a schedule runs its last missed tick by default", async (t) => {
+  assert.equal((await (await newQueue(t)).setSchedule("s", "@yearly", 1)).missed, "LAST");
+});
+
+test("a schedule keeps the options of its jobs", async (t) => {
+  const options = { missed: "SKIP", tenant: "t", key: "k", attempts: 3 } as const;
+  const { missed, tenant, key, attempts } = await (await newQueue(t)).setSchedule("s", "@yearly", 1, options);
+  assert.deepEqual({ missed, tenant, key, attempts }, options);
+});
+
+test("decoding drops a byte order mark and refuses invalid UTF-8", async (t) => {
+  const client = await connect(t);
+  const raw = client.queue(unique(), { encoding: "bytes" });
+  const [marked, invalid] = [await raw.push(Buffer.from("\ufeff[1]")), await raw.push(Buffer.from('"Zo\xeb"', "latin1"))];
+  for (const [encoding, payload] of [
+    ["text", "[1]"],
+    ["json", [1]],
+  ] as const) {
+    const queue = client.queue(raw.name, { encoding });
+    assert.deepEqual((await queue.job(marked.id)).payload, payload);
+    const job = await queue.job(invalid.id);
+    assert.throws(() => job.payload, { name: "Invalid" });
+  }
+});

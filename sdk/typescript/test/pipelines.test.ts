@@ -10,13 +10,13 @@ import { drained, faulty, newQueue, reaches, until } from "./support.js";
 const PARTS = [{ payload: "a" }, { payload: "b" }];
 const THEN = [{ payload: "whole" }];
 
-/** Runs a job that has one attempt, and a follow-up for a full queue. */
+/** Runs a job that has one attempt, and two follow-ups for a queue with room for one. */
 async function overfill(t: TestContext) {
   const [queue, full] = [await newQueue(t), await newQueue(t)];
   await full.setPolicy({ capacity: 1 });
   await full.push("filler", { delay: 3_600_000 });
   await queue.push("job", { attempts: 1 });
-  queue.work((job) => job.thenPush(full, "next"));
+  queue.work((job) => ["a", "b"].forEach((payload) => job.thenPush(full, payload)));
   return { queue, full };
 }
 
@@ -35,7 +35,7 @@ async function inHandler<T>(queue: Queue<unknown>, handle: (job: Job<unknown>) =
 }
 
 test("a follow-up exceeds the capacity", async (t) => {
-  await reaches((await overfill(t)).full, { available: 1, delayed: 1 });
+  await reaches((await overfill(t)).full, { available: 2, delayed: 1 });
 });
 
 test("info names the overfilled queue", async (t) => {

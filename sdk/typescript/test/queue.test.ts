@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { detached, Invalid, JobFailed, Lost, PartlyPushed, QueueFull, type Queue } from "baton-client";
+import { detached, Invalid, JobFailed, Lost, PartlyPushed, QueueFull } from "baton-client";
 
 import {
   aborted,
@@ -99,11 +99,20 @@ test("a bulk push above the request limit keeps its order", async (t) => {
   );
 });
 
-test("a bulk push that fails in a later part reports the jobs that it has pushed", async (t) => {
+const LARGE = { payload: "é".repeat(240_000) };
+
+test("the capacity refuses a bulk push above the request limit as a whole", async (t) => {
   const queue = await newQueue(t);
-  await queue.setPolicy({ capacity: 3 });
-  const error = await queue.pushMany(Array(5).fill({ payload: "é".repeat(240_000) })).catch((error: unknown) => error);
-  assert.ok(error instanceof PartlyPushed && error.cause instanceof QueueFull);
+  await queue.setPolicy({ capacity: 4 });
+  await assert.rejects(queue.pushMany(Array(5).fill(LARGE)), QueueFull);
+  assert.equal((await queue.stats()).available, 0);
+});
+
+test("a bulk push that fails in a later part reports the jobs that it has pushed", async (t) => {
+  const proxy = await mock(t, (call) => (call.body.admitted ? call.refuse("QUOTA_EXCEEDED") : call.forward()));
+  const queue = await newQueue(t, { endpoints: proxy.endpoint });
+  const error = await queue.pushMany(Array(5).fill(LARGE)).catch((error: unknown) => error);
+  assert.ok(error instanceof PartlyPushed && error.reason === "QUOTA_EXCEEDED");
   assert.match(error.message, /^the first 2 of 5 jobs were pushed, and the rest were not: /);
   assert.equal(await queue.cancel(error.pushed.map(({ id }) => id)), 2);
 });
@@ -203,19 +212,6 @@ test("a failing job is dead-lettered after the policy's attempts, and can be rev
   const dead = (await Array.fromAsync(queue.dead())).map((job) => [job.id, job.payload, job.attempt, job.lastError]);
   assert.deepEqual(dead, [[id, "poison", 2, "RangeError: boom \ufffd"]]);
   assert.equal(await queue.revive("all"), 1);
-});
-
-test("a worker asks for 25 attempts only if the policy has no limit", async (t) => {
-  const proxy = await mock(t, (call) => call.forward());
-  const client = await connect(t, { endpoints: proxy.endpoint });
-  const [plain, limited] = [client.queue(unique()), client.queue(unique())];
-  await limited.setPolicy({ attempts: 100 });
-  const firstClaim = async (queue: Queue<unknown>): Promise<unknown> => {
-    queue.work(Boolean);
-    await reaches(queue, { idleWorkers: 1 });
-    return proxy.calls.find(({ body }) => body.queue === queue.name && body.most)?.body.attempts;
-  };
-  assert.deepEqual([await firstClaim(plain), await firstClaim(limited)], [25, undefined]);
 });
 
 test("JobFailed dead-letters a job at once or chooses its delay", async (t) => {
