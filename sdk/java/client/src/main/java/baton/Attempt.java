@@ -7,7 +7,10 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
 import java.util.function.Supplier;
 
-/** One attempt at a job. It occupies a slot of its worker until the outcome is delivered and the handler has ended. */
+/**
+ * One attempt at a job. It occupies a slot of its worker until the outcome is delivered and the
+ * handler has ended, or until the handler is hung.
+ */
 final class Attempt {
     /** The loss that a stopping worker signals after its grace period. */
     static final LostException STOPPING = new LostException(LostException.Code.CLAIM_ENDED, "the worker is stopping");
@@ -21,7 +24,9 @@ final class Attempt {
     final Job job;
     /** Completes when the outcome has been reported. A handler that is past its time limit may still run. */
     final CompletableFuture<Void> settled = new CompletableFuture<>();
-    /** Completes when the slot is free. */
+    /** Completes when the handler is hung, and has given up its slot. */
+    final CompletableFuture<Void> hung = new CompletableFuture<>();
+    /** Completes when the handler has ended too. */
     final CompletableFuture<Void> ended = new CompletableFuture<>();
 
     private final Worker worker;
@@ -41,6 +46,7 @@ final class Attempt {
         this.handler = handler;
         context = job.state.context;
         outcome = new JobOutcome(worker, job);
+        job.revoked.thenRun(() -> context.threads.schedule(HUNG_AFTER, this::checkForHang));
     }
 
     /** Runs the job in the calling thread. */
@@ -59,9 +65,27 @@ final class Attempt {
         }
     }
 
-    /** Returns whether the handler ignores its time limit or the cancellation of its job. */
-    boolean isHung() {
-        return handlerThread != null && job.revoked.get() <= Clock.now() - HUNG_AFTER;
+    /** Frees the slot of a handler that ignores its time limit or the cancellation of its job. */
+    private void checkForHang() {
+        if (handlerThread != null) {
+            worker.spawn(() -> {
+                Threads.LOG.log(
+                        Level.WARNING,
+                        "the handler of " + job + " is hung, and no longer counts towards the concurrency");
+                worker.addHung(this);
+                hung.complete(null);
+                settle(() -> conclude(job.state.knownLoss()));
+            });
+        }
+    }
+
+    /** Stops {@link Client#close} from waiting for a handler whose outcome no longer counts. */
+    void giveUp() {
+        Thread thread = handlerThread;
+        if (thread != null && job.revoked.isDone()) {
+            context.threads.forget(thread);
+            job.state.giveUpWork();
+        }
     }
 
     /** Waits until the handler may start. Returns false if the job must be returned instead. */
@@ -196,9 +220,9 @@ final class Attempt {
 
     private JobOutcome.Result timeOut() {
         LostException overdue = job.overdue().about(job);
-        Thread hung = handlerThread;
-        if (hung != null) {
-            overdue.setStackTrace(hung.getStackTrace());
+        Thread thread = handlerThread;
+        if (thread != null) {
+            overdue.setStackTrace(thread.getStackTrace());
         }
         job.state.exceedLimit();
         Threads.LOG.log(Level.WARNING, overdue.getMessage(), overdue);

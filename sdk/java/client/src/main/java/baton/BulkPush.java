@@ -26,10 +26,14 @@ final class BulkPush {
 
     private static List<JobQueue.Pushed> run(Transport transport, String queue, List<Json> jobs, int maxWholeBytes) {
         List<JobQueue.Pushed> pushed = new ArrayList<>();
+        int remaining = jobs.size();
         for (List<Json> part : split(jobs, maxWholeBytes)) {
-            Call call = transport
-                    .newCall("/v1/queue/push-all", Json.of("queue", queue).with("jobs", part))
-                    .write();
+            // The first request reserves nothing, but is refused unless the whole list fits.
+            Json request =
+                    Json.of("queue", queue).with("jobs", part).with("admitted", remaining < jobs.size() ? true : null);
+            remaining -= part.size();
+            request.with("remaining", remaining > 0 ? remaining : null);
+            Call call = transport.newCall("/v1/queue/push-all", request).write();
             try {
                 transport.run(call).list("jobs", Json.class).forEach(job -> pushed.add(JobQueue.Pushed.from(job)));
             } catch (BatonException e) {

@@ -1,5 +1,7 @@
 package baton;
 
+import java.nio.ByteBuffer;
+import java.nio.charset.CharacterCodingException;
 import java.nio.charset.StandardCharsets;
 import java.util.Arrays;
 
@@ -16,9 +18,25 @@ public final class Content {
         return bytes.clone();
     }
 
-    /** Returns the bytes, decoded as UTF-8. */
+    /**
+     * Returns the bytes, decoded as UTF-8, without a byte order mark.
+     *
+     * @throws InvalidException if they are not valid UTF-8
+     */
     public String text() {
-        return new String(bytes, StandardCharsets.UTF_8);
+        return decode(bytes);
+    }
+
+    static String decode(byte[] bytes) {
+        try {
+            String text = StandardCharsets.UTF_8
+                    .newDecoder()
+                    .decode(ByteBuffer.wrap(bytes))
+                    .toString();
+            return text.startsWith("\uFEFF") ? text.substring(1) : text;
+        } catch (CharacterCodingException e) {
+            throw new InvalidException("the payload or output is not valid UTF-8; read it with bytes()");
+        }
     }
 
     /**
@@ -44,6 +62,6 @@ public final class Content {
 
     @Override
     public String toString() {
-        return text();
+        return new String(bytes, StandardCharsets.UTF_8);
     }
 }

@@ -259,6 +259,13 @@ abstract class GrantState {
         }
     }
 
+    /** Lets a shutdown proceed although the callback still runs. */
+    final void giveUpWork() {
+        if (work != null) {
+            work.close();
+        }
+    }
+
     /** Begins a callback. A loss interrupts the calling thread until {@link #endWork}. */
     final void beginWork() {
         if (work == null) {

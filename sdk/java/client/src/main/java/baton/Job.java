@@ -7,15 +7,18 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
-import java.util.concurrent.atomic.AtomicLong;
 
 /** A job that a worker has claimed. A loss interrupts its handler. */
 public final class Job extends Grant {
     final GrantState state;
 
-    private final JobPoller.Terms terms;
+    private final String queue;
+    /** Whether the worker has a limit on attempts of its own. */
+    private final boolean overridesPolicy;
+
     final JobEffects effects = new JobEffects();
 
     private final Json fields;
@@ -24,8 +27,8 @@ public final class Job extends Grant {
     /** Set when the attempt begins to report its outcome. */
     final AtomicBoolean settling = new AtomicBoolean();
 
-    /** When the job was cancelled or has reached its time limit. */
-    final AtomicLong revoked = new AtomicLong(Clock.NEVER);
+    /** Completes when the job is cancelled or reaches its time limit. */
+    final CompletableFuture<Void> revoked = new CompletableFuture<>();
 
     private final Session.Member member = new Session.Member() {
         @Override
@@ -45,8 +48,8 @@ public final class Job extends Grant {
     };
     private volatile long expiry = Clock.NEVER;
 
-    Job(Context context, Session session, JobPoller.Terms terms, Json fields) {
-        state = new GrantState(context, session, "job " + fields.text("id") + " of queue \"" + terms.queue() + "\"") {
+    Job(Context context, Session session, String queue, boolean overridesPolicy, Json fields) {
+        state = new GrantState(context, session, "job " + fields.text("id") + " of queue \"" + queue + "\"") {
             @Override
             long deadline() {
                 return Math.min(super.deadline(), expiry);
@@ -57,7 +60,8 @@ public final class Job extends Grant {
                 revoke(overdue());
             }
         };
-        this.terms = terms;
+        this.queue = queue;
+        this.overridesPolicy = overridesPolicy;
         this.fields = fields;
         state.period = session.period();
         session.see(fields.number("fencing_token"));
@@ -85,7 +89,7 @@ public final class Job extends Grant {
 
     /** Returns the name of the job's queue. */
     public String queue() {
-        return terms.queue();
+        return queue;
     }
 
     /** Returns the ID, which is unique within the queue and the same in every attempt. */
@@ -93,9 +97,17 @@ public final class Job extends Grant {
         return fields.text("id");
     }
 
-    /** Returns the payload, decoded as UTF-8. */
+    /**
+     * Returns the payload, decoded as {@link Content#text} does.
+     *
+     * @throws JobFailedException if the payload is not valid UTF-8, which dead-letters the job
+     */
     public String text() {
-        return new String(bytes(), StandardCharsets.UTF_8);
+        try {
+            return Content.decode(bytes());
+        } catch (InvalidException e) {
+            throw JobFailedException.permanent(e.getMessage());
+        }
     }
 
     /** Returns the payload. */
@@ -135,9 +147,9 @@ public final class Job extends Grant {
         return (int) fields.number("attempt");
     }
 
-    /** Returns the number of the last attempt, from the job, the worker, the queue's policy or the default. */
+    /** Returns the number of the last attempt, from the job, the worker or the queue's policy, or 0 if unlimited. */
     public int maxAttempts() {
-        return attemptLimit() != 0 ? attemptLimit() : terms.policyAttempts();
+        return (int) fields.number("max_attempts");
     }
 
     /** Returns the reason for the last failure, or "". */
@@ -168,6 +180,11 @@ public final class Job extends Grant {
     /** Returns the set that the job has waited for, or "". */
     public String after() {
         return fields.text("after");
+    }
+
+    /** Returns the outcome of the parts, if the job has waited for a set. */
+    public Optional<BatchOutcome> batch() {
+        return BatchOutcome.of(fields);
     }
 
     /** Sets a key that is written atomically with the acknowledgement, and not at all if the job fails or is lost. */
@@ -213,8 +230,8 @@ public final class Job extends Grant {
     /**
      * Adds a follow-up: a job that is pushed atomically with the acknowledgement of this job, and thus exactly once.
      * Nothing is pushed if the attempt fails or the claim is lost. If the server refuses a follow-up, the attempt
-     * fails with that reason. A full queue accepts follow-ups, and the server then withholds the
-     * next jobs of this job's queue until there is room. Does no IO.
+     * fails with that reason. No capacity or quota refuses a follow-up: the server slows this job's
+     * queue instead. Does no IO.
      *
      * <p>The follow-up passes through the client's push middleware, and inherits the headers traceparent, tracestate
      * and baggage unless it has its own.
@@ -295,8 +312,7 @@ public final class Job extends Grant {
 
     /** Returns the limit for FailJob, or 0 for the policy's. A worker's 1 would override the job's own limit. */
     int attemptLimit() {
-        int own = (int) fields.number("max_attempts");
-        return own != 0 ? own : terms.attempts();
+        return overridesPolicy ? maxAttempts() : 0;
     }
 
     /** Returns whether the job is suspected of crashing its workers. */
@@ -333,7 +349,7 @@ public final class Job extends Grant {
 
     /** Signals a loss after which the handler cannot succeed. */
     private void revoke(LostException cause) {
-        revoked.compareAndSet(Clock.NEVER, Clock.now());
+        revoked.complete(null);
         state.lose(cause);
     }
 }

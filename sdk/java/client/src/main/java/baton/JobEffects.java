@@ -79,7 +79,6 @@ final class JobEffects {
     synchronized Json addTo(Json request) {
         return request.with("results", List.copyOf(results.values()))
                 .with("output", output)
-                .with("follow_ups", hasFollowUps() ? List.copyOf(followUps) : null)
-                .with("exceed_capacity", hasFollowUps() ? true : null);
+                .with("follow_ups", hasFollowUps() ? List.copyOf(followUps) : null);
     }
 }

@@ -87,6 +87,11 @@ public final class JobInfo {
         return job.text("after");
     }
 
+    /** Returns the state of the parts, if the job waits or has waited for a set. */
+    public Optional<BatchOutcome> batch() {
+        return BatchOutcome.of(job);
+    }
+
     /** Returns whether the job is dead, and a newer job with its key has been pushed. */
     public boolean superseded() {
         return job.flag("superseded");

@@ -8,7 +8,6 @@ import java.util.concurrent.TimeUnit;
 final class JobPoller {
     static final int MAX_BATCH = 60;
 
-    private static final int DEFAULT_ATTEMPTS = 25;
     private static final long MISS_PAUSE = Clock.millis(25);
     private static final int MAX_MISSES = 8;
 
@@ -18,8 +17,6 @@ final class JobPoller {
     private final Map<String, Route> routes;
     private final int attempts;
     private final long timeLimit;
-    /** The terms of the queue to claim from. Null until a response has had its policy. */
-    private Terms terms;
     /** Number of consecutive selections whose jobs other workers have claimed first. */
     private int misses;
     /** The session of the latest claim, or null if the next claim must not carry acknowledgements. */
@@ -29,15 +26,6 @@ final class JobPoller {
 
     /** One queue of a worker. */
     record Route(int weight, Worker.Handler handler) {}
-
-    /**
-     * The settings under which a queue's jobs are claimed, from the worker's options and the last response.
-     *
-     * @param queue name of the queue
-     * @param attempts limit of attempts, or 0 for that of the policy
-     * @param policyAttempts limit of attempts in the policy, or 0
-     */
-    record Terms(String queue, int attempts, int policyAttempts) {}
 
     JobPoller(Worker worker, Context context, Map<String, Route> routes, int attempts, long timeLimit) {
         this.worker = worker;
@@ -52,11 +40,22 @@ final class JobPoller {
     void run() {
         try {
             while (worker.awaitSlot()) {
-                step();
+                worker.hungError().ifPresentOrElse(this::pause, this::step);
             }
         } finally {
             worker.outbox.close();
         }
+    }
+
+    /** Claims nothing while too many handlers are hung. */
+    private void pause(BatonException hung) {
+        stopCombining();
+        if (!task.isAwaited()) {
+            worker.report(worker, hung);
+        }
+        task.retries.fail(hung);
+        task.pause(task.retries.delay());
+        task.retries.recover();
     }
 
     private void step() {
@@ -97,11 +96,7 @@ final class JobPoller {
         }
         stopCombining();
         int free = worker.freeSlots();
-        if (free == 0) {
-            return List.of();
-        }
-        // The first call claims nothing, because the limit on attempts depends on the policy.
-        return terms == null ? claim(name, 0, 0) : claim(name, free, pollMillis());
+        return free == 0 ? List.of() : claim(name, free, pollMillis());
     }
 
     /** A retry does not wait for a job, so that the health check recovers with the cluster's response. */
@@ -160,12 +155,10 @@ final class JobPoller {
     private List<Attempt> pollSeveral(int free) {
         // The pause keeps a series of lost races from becoming a busy loop.
         task.pause(Math.max(0, misses - 1) * MISS_PAUSE);
-        Json selected = select();
-        String name = selected.text("queue");
+        String name = select().text("queue");
         if (!routes.containsKey(name)) {
             return List.of();
         }
-        terms = termsOf(name, selected);
         // One selection must not fill all slots. The cap is the same for every queue, because selection is weighted.
         List<Attempt> started = claim(name, Math.min(free, (worker.concurrency - 1) / 4 + 1), 0);
         misses = started.isEmpty() ? Math.min(misses + 1, MAX_MISSES) : 0;
@@ -218,8 +211,7 @@ final class JobPoller {
 
     private List<Attempt> start(Session session, String name, int most, Json response) {
         task.retries.recover();
-        terms = termsOf(name, response);
-        List<Job> jobs = jobsOf(session, response);
+        List<Job> jobs = jobsOf(session, name, response);
         hasBacklog = most > 0 && jobs.size() == most;
         if (routes.size() > 1 || jobs.stream().anyMatch(Job::isIsolated)) {
             stopCombining();
@@ -236,28 +228,24 @@ final class JobPoller {
         return session.request()
                 .with("queue", name)
                 .with("client_renews", true)
-                .with("attempts", terms == null ? attempts : terms.attempts())
+                .with("attempts", attempts)
                 .with("value", context.settings.label())
                 .with("enforce_time_limit", true)
                 .with("time_limit_ms", TimeUnit.NANOSECONDS.toMillis(timeLimit))
                 .with("isolate", true);
     }
 
-    private Terms termsOf(String name, Json response) {
-        int stored = (int) response.object("policy").number("attempts");
-        return new Terms(name, attempts != 0 || stored != 0 ? attempts : DEFAULT_ATTEMPTS, stored);
-    }
-
     /** Ends a poll whose outcome is unknown. Its claims would otherwise last as long as the session. */
     private void abandon(Session session, Call poll, Json request) {
         Call call = new Call(poll.path, request.with("abandon", true), Clock.NEVER);
         call.requestId = poll.requestId;
-        jobsOf(session, session.run(call, session.period())).forEach(job -> new JobOutcome(worker, job).giveBack());
+        jobsOf(session, request.text("queue"), session.run(call, session.period()))
+                .forEach(job -> new JobOutcome(worker, job).giveBack());
     }
 
-    private List<Job> jobsOf(Session session, Json response) {
+    private List<Job> jobsOf(Session session, String name, Json response) {
         return response.list("jobs", Json.class).stream()
-                .map(fields -> new Job(context, session, terms, fields))
+                .map(fields -> new Job(context, session, name, attempts != 0, fields))
                 .toList();
     }
 }

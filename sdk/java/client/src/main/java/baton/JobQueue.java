@@ -1,6 +1,5 @@
 package baton;
 
-import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.ArrayList;
@@ -91,8 +90,15 @@ public final class JobQueue {
      * @param parts unfinished parts, including the dead ones
      * @param dead parts in the dead-letter queue
      * @param waitingJob ID of a job that waits for the set
+     * @param total as in {@link BatchOutcome}
+     * @param finished as in {@link BatchOutcome}
      */
-    public record JobSetInfo(String name, long parts, long dead, String waitingJob) {}
+    public record JobSetInfo(String name, long parts, long dead, String waitingJob, long total, long finished) {
+        /** Creates a set without a finished part. */
+        public JobSetInfo(String name, long parts, long dead, String waitingJob) {
+            this(name, parts, dead, waitingJob, parts, 0);
+        }
+    }
 
     /**
      * A job in the dead-letter queue.
@@ -104,9 +110,9 @@ public final class JobQueue {
      * @param since when the job was dead-lettered
      */
     public record DeadJob(String id, byte[] bytes, int attempts, String lastError, Instant since) {
-        /** Returns the payload, decoded as UTF-8. */
+        /** Returns the payload, decoded as {@link Content#text} does. */
         public String text() {
-            return new String(bytes, StandardCharsets.UTF_8);
+            return Content.decode(bytes);
         }
     }
 
@@ -131,8 +137,8 @@ public final class JobQueue {
 
     /**
      * Pushes any number of jobs in order, above 2 MiB of JSON in parts of at most 1 MB and 10,000 jobs. A smaller
-     * batch is also split if it is refused for its size. A part is refused as a whole if one of its jobs is invalid or
-     * the queue is too full.
+     * batch is also split if it is refused for its size. The queue's capacity admits or refuses the whole list, and a
+     * part is refused if one of its jobs is invalid.
      *
      * @throws PartlyPushedException if a part other than the first fails
      */
@@ -143,11 +149,12 @@ public final class JobQueue {
 
     /**
      * Pushes {@code parts}, and the jobs in {@code then}, which start once no part is unfinished.
-     * There may be no parts. A dead part blocks the waiting jobs until it is revived or deleted.
+     * There may be no parts. A dead part blocks a waiting job that lacks {@link NewJob#allowDeadParts},
+     * until it is revived or deleted by ID.
      *
-     * <p>A large batch takes several requests, as in {@link #pushMany}, and the waiting jobs go
-     * last. Give the jobs {@linkplain NewJob#key keys} to make the call safe to repeat: unfinished
-     * jobs are then not added twice.
+     * <p>The batch is admitted and sent as in {@link #pushMany}, and the waiting jobs go last. Give
+     * the jobs {@linkplain NewJob#key keys} to make the call safe to repeat: it then adds no job that
+     * is unfinished, or within {@link QueuePolicy#uniqueFor(Duration)}.
      *
      * @throws InvalidException if {@code then} is empty, or a job has {@link NewJob#partOf} or
      *     {@link NewJob#after}
@@ -272,8 +279,8 @@ public final class JobQueue {
     }
 
     /**
-     * Returns a queue that this queue's follow-ups have overfilled, or "". Claims resume when that
-     * queue has room.
+     * Returns a queue that this queue's follow-ups have overfilled, or "". The tenants that feed
+     * it are slowed until it has room.
      */
     public String heldBackBy() {
         // Not a component of Info, because a new component breaks record patterns.
@@ -291,7 +298,12 @@ public final class JobQueue {
     public List<JobSetInfo> sets() {
         return context.transport.read("/v1/queue/get", request()).list("sets", Json.class).stream()
                 .map(each -> new JobSetInfo(
-                        each.text("name"), each.number("parts"), each.number("dead"), each.text("waiting_job")))
+                        each.text("name"),
+                        each.number("parts"),
+                        each.number("dead"),
+                        each.text("waiting_job"),
+                        each.number("total"),
+                        each.number("finished")))
                 .toList();
     }
 
@@ -340,6 +352,15 @@ public final class JobQueue {
     private Json bulkWrite(String path, Json request) {
         Call call = new Call(path, request, Clock.after(context.settings.timeout + BULK_WAIT));
         return context.transport.run(call.write().longPoll(BULK_WAIT));
+    }
+
+    /** Ends the delay or retry backoff of jobs, and returns how many became available. */
+    public int runNow(List<String> ids) {
+        return ids.isEmpty()
+                ? 0
+                : (int) context.transport
+                        .write("/v1/queue/run-now", request().with("ids", ids))
+                        .number("promoted");
     }
 
     /** Deletes jobs in any state, and returns how many there were. The worker of a running job loses it. */

@@ -120,6 +120,11 @@ public final class NewJob {
         return withName("after", set);
     }
 
+    /** Lets a job that waits for a set start once every part has finished or is dead. See {@link Job#batch}. */
+    public NewJob allowDeadParts() {
+        return with("allow_dead_parts", true);
+    }
+
     /** Like {@link #after}, but the set may be empty, because a batch has all of its parts. */
     NewJob afterBatch(String set) {
         return after(set).with("allow_empty_set", true);

@@ -18,7 +18,7 @@ public final class QueuePolicy {
         this.fields = fields;
     }
 
-    /** Sets the number of attempts after which a job is dead-lettered. */
+    /** Sets the number of attempts after which a job is dead-lettered, or 0 for unlimited. The default is 25. */
     public QueuePolicy attempts(int attempts) {
         return with("attempts", attempts);
     }
@@ -28,7 +28,7 @@ public final class QueuePolicy {
         return with("backoff_ms", Arguments.millis("backoff", backoff));
     }
 
-    /** Sets the maximum backoff. The default is 10 minutes. */
+    /** Sets the maximum backoff. The default is 24 hours. */
     public QueuePolicy maxBackoff(Duration maxBackoff) {
         return with("backoff_max_ms", Arguments.millis("maxBackoff", maxBackoff));
     }
@@ -43,7 +43,7 @@ public final class QueuePolicy {
         return with("time_limit_ms", Arguments.positiveMillis("timeLimit", timeLimit));
     }
 
-    /** Sets the maximum number of jobs, not counting dead-lettered ones. */
+    /** Sets the maximum number of directly pushed jobs that are not dead-lettered. Follow-ups are counted apart. */
     public QueuePolicy capacity(long capacity) {
         return with("capacity", capacity);
     }
@@ -71,6 +71,11 @@ public final class QueuePolicy {
     /** Sets how many of one tenant's jobs may run at once. Jobs without a tenant have no limit. */
     public QueuePolicy tenantConcurrency(int concurrency) {
         return with("tenant_concurrency", concurrency);
+    }
+
+    /** Sets how long the key of an acknowledged job stays in use, so that a repeated push adds nothing. */
+    public QueuePolicy uniqueFor(Duration period) {
+        return with("unique_for_ms", Arguments.millis("uniqueFor", period));
     }
 
     /** Returns the limit of attempts, if it is set. */
@@ -131,6 +136,11 @@ public final class QueuePolicy {
     /** Returns the limit of one tenant's concurrent jobs, if it is set. */
     public OptionalInt tenantConcurrency() {
         return fields.optionalInt("tenant_concurrency");
+    }
+
+    /** Returns how long the key of an acknowledged job stays in use, if it is set. */
+    public Optional<Duration> uniqueFor() {
+        return fields.duration("unique_for_ms");
     }
 
     private QueuePolicy with(String name, Object value) {

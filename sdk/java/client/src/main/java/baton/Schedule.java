@@ -57,7 +57,7 @@ public final class Schedule {
         return with("priority", priority);
     }
 
-    /** Sets the policy for missed ticks. The default is {@link Missed#SKIP}. */
+    /** Sets the policy for missed ticks. The default is {@link Missed#LAST}. */
     public Schedule missed(Missed policy) {
         return with("missed", policy.name());
     }
@@ -65,6 +65,21 @@ public final class Schedule {
     /** Sets the policy for overlapping jobs. The default is {@link Overlap#ALLOW}. */
     public Schedule overlap(Overlap policy) {
         return with("overlap", policy.name());
+    }
+
+    /** Sets the {@linkplain NewJob#tenant tenant} of the jobs. */
+    public Schedule tenant(String tenant) {
+        return with("tenant", tenant);
+    }
+
+    /** Sets the {@linkplain NewJob#key key} of the jobs. A tick is skipped while an unfinished job has it. */
+    public Schedule key(String key) {
+        return with("key", key);
+    }
+
+    /** Sets the {@linkplain NewJob#attempts attempts} of the jobs. */
+    public Schedule attempts(int attempts) {
+        return with("attempts", Arguments.positive("attempts", attempts));
     }
 
     private Schedule with(String name, Object value) {

@@ -1,6 +1,5 @@
 package baton;
 
-import java.nio.charset.StandardCharsets;
 import java.time.Instant;
 import java.util.Optional;
 import java.util.OptionalInt;
@@ -21,6 +20,9 @@ import java.util.OptionalInt;
  * @param lastSuccess time of the latest tick whose job succeeded
  * @param failures number of failed runs since the last success
  * @param problem reason that the schedule cannot run at present, or ""
+ * @param tenant tenant of the jobs, or ""
+ * @param key deduplication key of the jobs, or ""
+ * @param attempts limit of attempts of the jobs, if it is set
  */
 public record ScheduleInfo(
         String name,
@@ -35,7 +37,44 @@ public record ScheduleInfo(
         Optional<Run> lastRun,
         Optional<Instant> lastSuccess,
         int failures,
-        String problem) {
+        String problem,
+        String tenant,
+        String key,
+        OptionalInt attempts) {
+    /** Creates the status of a schedule whose jobs have no tenant, key or limit of attempts. */
+    public ScheduleInfo(
+            String name,
+            String cron,
+            byte[] bytes,
+            String timeZone,
+            OptionalInt priority,
+            Schedule.Missed missed,
+            Schedule.Overlap overlap,
+            boolean paused,
+            Optional<Instant> nextRun,
+            Optional<Run> lastRun,
+            Optional<Instant> lastSuccess,
+            int failures,
+            String problem) {
+        this(
+                name,
+                cron,
+                bytes,
+                timeZone,
+                priority,
+                missed,
+                overlap,
+                paused,
+                nextRun,
+                lastRun,
+                lastSuccess,
+                failures,
+                problem,
+                "",
+                "",
+                OptionalInt.empty());
+    }
+
     /**
      * The run of one tick.
      *
@@ -64,9 +103,9 @@ public record ScheduleInfo(
         CANCELLED
     }
 
-    /** Returns the payload, decoded as UTF-8. */
+    /** Returns the payload, decoded as {@link Content#text} does. */
     public String text() {
-        return new String(bytes, StandardCharsets.UTF_8);
+        return Content.decode(bytes);
     }
 
     static ScheduleInfo from(Json info) {
@@ -78,7 +117,7 @@ public record ScheduleInfo(
                 Job.payload(schedule),
                 schedule.text("time_zone"),
                 schedule.optionalInt("priority"),
-                schedule.choice("missed", Schedule.Missed.SKIP),
+                schedule.choice("missed", Schedule.Missed.LAST),
                 schedule.choice("overlap", Schedule.Overlap.ALLOW),
                 schedule.flag("paused"),
                 info.time("next_run_ms"),
@@ -87,6 +126,9 @@ public record ScheduleInfo(
                                 tick, run.text("job"), run.choice("result", Result.UNKNOWN), run.text("detail"))),
                 info.time("last_success_ms"),
                 (int) info.number("failures"),
-                info.text("problem"));
+                info.text("problem"),
+                schedule.text("tenant"),
+                schedule.text("key"),
+                schedule.optionalInt("attempts"));
     }
 }

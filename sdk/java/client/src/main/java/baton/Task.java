@@ -208,8 +208,14 @@ final class Task {
 
     /** Waits for the thread, and throws what ended it, if anything. */
     void await() throws InterruptedException, ExecutionException {
+        await(() -> {});
+    }
+
+    /** Like {@link #await()}, and runs {@code onAwaited} once {@link #isAwaited} is true. */
+    void await(Runnable onAwaited) throws InterruptedException, ExecutionException {
         awaiting.incrementAndGet();
         try {
+            onAwaited.run();
             thread.join();
         } catch (InterruptedException e) {
             if (!isLost()) {

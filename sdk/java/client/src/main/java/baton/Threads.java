@@ -151,6 +151,11 @@ final class Threads {
         threads.forEach(thread -> join(thread, deadline));
     }
 
+    /** Stops {@link #close} from waiting for a thread that may never end. */
+    void forget(Thread thread) {
+        threads.remove(thread);
+    }
+
     boolean includesCurrent() {
         return threads.contains(Thread.currentThread());
     }

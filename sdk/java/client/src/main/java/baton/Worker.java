@@ -12,8 +12,8 @@ import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
-import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Future;
+import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
@@ -28,6 +28,9 @@ public final class Worker implements AutoCloseable {
     private static final Duration SIGNAL_GRACE = Duration.ofSeconds(25);
     /** Time after the grace period for a handler to give up and for its job to be returned. */
     private static final Duration GIVE_UP_TIMEOUT = Duration.ofSeconds(1);
+
+    /** A worker tolerates this many hung handlers, or one for each slot if that is more. */
+    private static final int MAX_HUNG = 32;
 
     private static final int MAX_NAMED_QUEUES = 10;
 
@@ -44,9 +47,13 @@ public final class Worker implements AutoCloseable {
     private final Consumer<Throwable> onError;
 
     private final JobPoller poller;
-    private final ExecutorService pool;
-    /** The attempts that occupy a slot, and the monitor for waiting until one is free. */
+    private final ThreadPoolExecutor pool;
+    /** The attempts that occupy a slot or are hung, and the monitor for waiting until a slot is free. */
     private final Set<Attempt> running = new HashSet<>();
+    /** The running attempts that have given up their slot. */
+    private final Set<Attempt> hung = new HashSet<>();
+    /** Completes when too many hung handlers end the worker. */
+    private final CompletableFuture<Void> dropsHung = new CompletableFuture<>();
     /** Completes once the handlers have had time to react to the end of the grace period. */
     private final CompletableFuture<Void> givenUp = new CompletableFuture<>();
 
@@ -60,6 +67,9 @@ public final class Worker implements AutoCloseable {
          * Processes a job. Returning acknowledges it, and throwing fails it; see {@link JobFailedException} and
          * {@link JobPostponedException}. The thread is interrupted if the job is lost, reaches its time limit, or a
          * stopping worker's grace period ends. To give up, throw any exception.
+         *
+         * <p>The work must have finished when the method returns. Java drops the value of a lambda such as
+         * {@code job -> sendAsync(job)}, so wait for a future, and consume a stream.
          */
         void handle(Job job) throws Exception;
     }
@@ -114,13 +124,13 @@ public final class Worker implements AutoCloseable {
             return this;
         }
 
-        /** Sets how many jobs run at a time, each in its own thread. The default is 1. */
+        /** Sets how many jobs run at a time, each in its own thread, apart from hung ones. The default is 1. */
         public Builder concurrency(int value) {
             concurrency = Arguments.positive("concurrency", value);
             return this;
         }
 
-        /** Sets the attempts after which a job is dead-lettered. The default is the queue's policy, or else 25. */
+        /** Sets the attempts after which a job is dead-lettered. The default is the queue's policy. */
         public Builder attempts(int value) {
             attempts = Arguments.positive("attempts", value);
             return this;
@@ -128,7 +138,11 @@ public final class Worker implements AutoCloseable {
 
         /**
          * Sets how long an attempt may take. The default is the queue's policy, or else unlimited. At the limit, the
-         * job fails and its handler is interrupted. A handler that does not stop keeps its slot.
+         * job fails and its handler is interrupted.
+         *
+         * <p>A handler that still runs 2 s after its time limit or the cancellation of its job is hung, and frees its
+         * slot. With more than 32 hung handlers, or more than the concurrency if that is higher, the worker claims
+         * nothing, and {@link Worker#await} or else {@link Client#health} reports a {@link BusyException}.
          */
         public Builder timeLimit(Duration value) {
             timeLimit = Clock.millis(Arguments.positiveMillis("timeLimit", value));
@@ -209,7 +223,7 @@ public final class Worker implements AutoCloseable {
     }
 
     private void work() {
-        Supplier<Optional<BatonException>> healthCheck = this::checkHealth;
+        Supplier<Optional<BatonException>> healthCheck = this::hungError;
         context.healthChecks.add(healthCheck);
         try {
             task.supervise(poller::run);
@@ -220,12 +234,45 @@ public final class Worker implements AutoCloseable {
         }
     }
 
-    private Optional<BatonException> checkHealth() {
-        if (attempts().stream().filter(Attempt::isHung).count() < concurrency) {
-            return Optional.empty();
+    /** Returns the error of a worker that has too many hung handlers. */
+    Optional<BatonException> hungError() {
+        synchronized (running) {
+            return hung.size() <= Math.max(MAX_HUNG, concurrency)
+                    ? Optional.empty()
+                    : Optional.of(new BusyException(hung.size() + " handlers of " + this
+                            + " are hung: they ignore a time limit or a cancellation;"
+                            + " restart the process, and give their blocking calls a timeout"));
         }
-        return Optional.of(new BusyException("all slots of " + this
-                + " are hung: their handlers ignore a time limit or a cancellation; restart the process"));
+    }
+
+    void addHung(Attempt attempt) {
+        synchronized (running) {
+            if (running.contains(attempt)) {
+                hung.add(attempt);
+                resizePool();
+                running.notifyAll();
+            }
+        }
+        endIfHung();
+    }
+
+    /** Gives each slot and each hung handler a thread. Hold the monitor. */
+    private void resizePool() {
+        int size = (int) Math.min((long) concurrency + hung.size(), Integer.MAX_VALUE);
+        // The core size must never exceed the maximum.
+        pool.setMaximumPoolSize(Math.max(size, pool.getCorePoolSize()));
+        pool.setCorePoolSize(size);
+        pool.setMaximumPoolSize(size);
+    }
+
+    /** A background worker only stops claiming, because nobody would notice its end. */
+    private void endIfHung() {
+        Optional<BatonException> error = hungError();
+        if (error.isPresent() && task.isAwaited() && !task.isStopping() && dropsHung.complete(null)) {
+            task.fail(error.get());
+            reportLogged(error.get());
+            stop();
+        }
     }
 
     private void workUntilExit() {
@@ -262,7 +309,7 @@ public final class Worker implements AutoCloseable {
     /** A job that is claimed for a vacating slot waits in the pool until an earlier attempt has ended. */
     int freeSlots() {
         synchronized (running) {
-            return Math.max(0, concurrency - running.size() + outbox.vacatingSlots());
+            return Math.max(0, concurrency - running.size() + hung.size() + outbox.vacatingSlots());
         }
     }
 
@@ -308,6 +355,9 @@ public final class Worker implements AutoCloseable {
         attempt.job.detach();
         synchronized (running) {
             running.remove(attempt);
+            if (hung.remove(attempt)) {
+                resizePool();
+            }
             outbox.forget(attempt.job);
             running.notifyAll();
         }
@@ -319,8 +369,11 @@ public final class Worker implements AutoCloseable {
         pool.shutdown();
         for (Attempt attempt : attempts()) {
             // A handler that has outlived its attempt may never return.
-            CompletableFuture.anyOf(attempt.ended, CompletableFuture.allOf(attempt.settled, givenUp))
+            CompletableFuture<?> dropped =
+                    CompletableFuture.anyOf(givenUp, CompletableFuture.allOf(attempt.hung, dropsHung));
+            CompletableFuture.anyOf(attempt.ended, CompletableFuture.allOf(attempt.settled, dropped))
                     .join();
+            attempt.giveUp();
         }
         graceTimer.cancel(false);
     }
@@ -368,15 +421,16 @@ public final class Worker implements AutoCloseable {
     /**
      * Waits until the worker has stopped. Meanwhile, a refusal of the cluster stops it instead of being retried.
      *
-     * @throws ExecutionException if it stopped because the cluster refused its requests, or an enclosing hold was lost
+     * @throws ExecutionException if it stopped because the cluster refused its requests, an enclosing hold was lost,
+     *     or too many handlers are hung
      */
     public void await() throws InterruptedException, ExecutionException {
-        task.await();
+        task.await(this::endIfHung);
     }
 
     /**
      * Stops claiming jobs and waits for the handlers. After the grace period it interrupts them, and each job whose
-     * handler then throws returns to the queue without counting an attempt. A handler that is past its time limit is
+     * handler then throws returns to the queue without counting an attempt. A hung handler is
      * waited for only until 1 s after the grace period.
      */
     @Override

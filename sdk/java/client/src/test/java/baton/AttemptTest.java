@@ -5,6 +5,7 @@ import static baton.MockServer.error;
 import static baton.MockServer.response;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
@@ -39,7 +40,7 @@ class AttemptTest {
                 yield OK;
             }
             case "/v1/queue/next" -> {
-                if (request.body().number("most") == 0 || request.body().flag("abandon")) {
+                if (request.body().flag("abandon")) {
                     yield OK;
                 } else if (waiting.size() == 1) {
                     delivered.countDown();
@@ -107,6 +108,26 @@ class AttemptTest {
                 Client client = clientOf(proxy).build()) {
             NewJob job = NewJob.of("x".repeat(600_000));
             assertEquals(2, client.queue("q").pushMany(List.of(job, job)).size());
+        }
+    }
+
+    @Test
+    void aBulkPushAnnouncesItsLaterJobsAndReportsThePartsBeforeAFailure() throws Exception {
+        try (MockServer server = new MockServer(request -> request.body().has("remaining")
+                        ? response(200, "{'jobs':[{'id':'a'}]}")
+                        : error("PERMISSION_DENIED"));
+                Client client = clientOf(server).build()) {
+            NewJob job = NewJob.of("x".repeat(800_000));
+            PartlyPushedException error = assertThrows(
+                    PartlyPushedException.class, () -> client.queue("q").pushMany(List.of(job, job, job)));
+            assertEquals(List.of(2, 0), List.of(error.pushed().size(), error.uncertain()));
+            assertEquals(
+                    List.of("2 false", "1 true", "0 true"),
+                    server.requestsTo("/v1/queue/push-all").stream()
+                            .map(request -> request.body().number("remaining") + " "
+                                    + request.body().flag("admitted"))
+                            .distinct()
+                            .toList());
         }
     }
 

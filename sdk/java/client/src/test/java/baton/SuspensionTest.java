@@ -271,7 +271,7 @@ class SuspensionTest {
         Context context = client.lock("a").context;
         Session session = context.session(Clock.NEVER);
         Shard shard = new Shard(context, session, "g", Json.of("shard", "0"), Clock.NEVER);
-        Job job = new Job(context, session, new JobPoller.Terms("q", 1, 0), Json.of("id", "a"));
+        Job job = new Job(context, session, "q", false, Json.of("id", "a"));
         job.attach();
         suspend();
         CompletableFuture.allOf(shard.whenLost(), job.whenLost()).get();

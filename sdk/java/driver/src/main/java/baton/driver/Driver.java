@@ -160,6 +160,7 @@ public final class Driver {
             case "config" ->
                 keepOpen(client.config(command.text("prefix"), values -> command.emit("config", "values", values)));
             case "watch" -> watch(command);
+            case "wait" -> client.queue(command.text("queue")).await(command.text("job"), Duration.ofDays(365));
             case "work" -> runWorker(command);
             case "shards" -> runShardWorker(command);
             case "close" -> {

@@ -8,6 +8,9 @@ import baton.JobQueue;
 import baton.NewJob;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
 import java.util.Objects;
 
 /** Pushes, and the outcomes of job handlers. */
@@ -48,6 +51,9 @@ final class Jobs {
         if (command.text("after") != null) {
             job = job.after(command.text("after"));
         }
+        if (command.flag("allow_dead_parts")) {
+            job = job.allowDeadParts();
+        }
         if (command.flag("replace")) {
             job = job.onDuplicate(NewJob.OnDuplicate.REPLACE);
         }
@@ -58,9 +64,12 @@ final class Jobs {
     /** Returns a job's fields of the {@code started} event. */
     static Object[] describe(Job job) {
         String payload = new String(job.bytes(), StandardCharsets.ISO_8859_1);
-        return new Object[] {
-            "job", job.id(), "payload", payload, "attempt", job.attempt(), "last_error", job.lastError()
-        };
+        List<Object> fields = new ArrayList<>(List.of("job", job.id(), "payload", payload, "attempt", job.attempt()));
+        fields.addAll(List.of("max_attempts", job.maxAttempts(), "last_error", job.lastError()));
+        job.batch()
+                .map(batch -> Map.of("total", batch.total(), "finished", batch.finished(), "dead", batch.dead()))
+                .ifPresent(batch -> fields.addAll(List.of("batch", batch)));
+        return fields.toArray();
     }
 
     /** Carries out the parts of {@code finish} that only a job has. */

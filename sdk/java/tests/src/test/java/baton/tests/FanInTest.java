@@ -4,6 +4,7 @@ import static baton.tests.Support.LONG;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
+import baton.BatchOutcome;
 import baton.Client;
 import baton.InvalidException;
 import baton.JobFilter;
@@ -14,8 +15,10 @@ import baton.NewJob;
 import baton.QueuePolicy;
 import baton.Worker;
 import baton.junit.BatonExtension;
+import java.time.Duration;
 import java.util.Collections;
 import java.util.List;
+import java.util.Optional;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.stream.Stream;
@@ -90,6 +93,48 @@ class FanInTest {
                     List.of(NewJob.of("x").key("imports/7")));
         }
         assertEquals(new JobQueue.Stats(1, 0, 0, 1, 0, 0), queue.stats());
+    }
+
+    @Test
+    void aRepeatedBatchRerunsNothingWithinUniqueFor(Client client) throws Exception {
+        JobQueue queue = client.queue("unique");
+        queue.setPolicy(new QueuePolicy().uniqueFor(Duration.ofHours(1)));
+        List<NewJob> parts = List.of(NewJob.of("a").key("a"));
+        List<NewJob> then = List.of(NewJob.of("x").key("x"));
+        queue.work(1, job -> {});
+        queue.await(queue.pushBatch(parts, then).then().getFirst().id(), LONG);
+        JobQueue.PushedBatch again = queue.pushBatch(parts, then);
+        assertEquals(
+                List.of(true, true),
+                List.of(
+                        again.parts().getFirst().existed(),
+                        again.then().getFirst().existed()));
+    }
+
+    @Test
+    void aWaitingJobThatAllowsDeadPartsGetsTheOutcome(Client client) throws Exception {
+        JobQueue queue = client.queue("tolerant");
+        queue.pushBatch(
+                List.of(NewJob.of("good"), NewJob.of("bad").attempts(1)),
+                List.of(NewJob.of("x").allowDeadParts()));
+        BlockingQueue<BatchOutcome> seen = new LinkedBlockingQueue<>();
+        queue.work(1, job -> {
+            job.batch().ifPresent(seen::add);
+            if (job.text().equals("bad")) {
+                throw new IllegalStateException("bad");
+            }
+        });
+        assertEquals(new BatchOutcome(2, 1, 1), seen.take());
+    }
+
+    @Test
+    void theStatusOfAWaitingJobHasTheProgressOfItsParts(Client client) {
+        JobQueue queue = client.queue("progress");
+        JobQueue.PushedBatch batch = queue.pushBatch(jobs("a", "b"), jobs("x"));
+        queue.cancel(List.of(batch.parts().getFirst().id()));
+        assertEquals(
+                Optional.of(new BatchOutcome(2, 1, 0)),
+                queue.job(batch.then().getFirst().id()).batch());
     }
 
     @Test

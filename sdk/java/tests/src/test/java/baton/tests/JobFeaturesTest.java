@@ -248,12 +248,11 @@ class JobFeaturesTest {
                 queue.jobs(JobState.AVAILABLE).map(JobInfo::tenant).toList());
     }
 
-    /** Runs a job whose follow-up goes to the full queue {@code target}, and returns its queue. */
+    /** Runs a job with more follow-ups than {@code target} has room for, and returns its queue. */
     private static JobQueue overfill(Client client, String target) throws InterruptedException {
         client.queue(target).setPolicy(new QueuePolicy().capacity(1));
-        client.queue(target).push("x");
         JobQueue source = retaining(client, target + "-source");
-        source.work(1, job -> job.thenPush(target, "y"));
+        source.work(1, job -> List.of("x", "y").forEach(payload -> job.thenPush(target, payload)));
         source.await(source.push("x").id(), LONG);
         return source;
     }
