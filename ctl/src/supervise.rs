@@ -249,7 +249,7 @@ pub fn report_renewals(
 fn until(state: SessionState, grace: Duration, limit: Option<Deadline>) -> Option<Deadline> {
     let until: BootInstant = match state {
         SessionState::Safe { until } | SessionState::Jeopardy { until } => until,
-        SessionState::Lost(_) => return None,
+        _ => return None,
     };
     // Read the clock first: a pause between the two reads then makes the deadline earlier, never later.
     let now = now();

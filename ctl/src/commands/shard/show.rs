@@ -1,9 +1,7 @@
 //! `batonctl shard show`, `list` and `owner`.
 
 use baton_client::v1::ShardFailure;
-use baton_recipes::{
-    OwnershipState, SessionId, ShardGroup, ShardGroupInfo, ShardOwner, ShardWorkerInfo,
-};
+use baton_recipes::{OwnershipState, SessionId, ShardGroupInfo, ShardOwner, ShardWorkerInfo};
 use baton_recipes_core::wait_queue::keys;
 use clap::Args;
 use futures_util::{StreamExt, stream};

@@ -50,6 +50,15 @@ impl From<recipes::Error> for Error {
     }
 }
 
+impl From<baton_client::Error> for Error {
+    fn from(error: baton_client::Error) -> Self {
+        match error {
+            baton_client::Error::Invalid(_) => Self::Invalid,
+            error => Self::Other(error.to_string()),
+        }
+    }
+}
+
 async fn run(work: Work, hold: &recipes::Grant) -> Result<Ending, Error> {
     let mut grant = Grant::default();
     (grant.token, grant.key) = (hold.token().revision(), hold.fence().key.clone());
