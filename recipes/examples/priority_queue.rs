@@ -20,7 +20,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         "four jobs; the default priority is {}",
         Queue::DEFAULT_PRIORITY
     );
-    if let Some(next) = queue.view().peek().await? {
+    if let Some(next) = queue.peek().await? {
         println!("next would be {:?}", next.payload);
     }
 

@@ -25,7 +25,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         job.payload(),
         job.token()
     );
-    println!("the queue has {:?}", queue.view().counts().await?);
+    println!("the queue has {:?}", queue.counts().await?);
     client.revoke(job.fence().session.lease()).await?;
     println!("its session ended, so its result is rejected:");
     let late = job
