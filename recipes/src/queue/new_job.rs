@@ -35,7 +35,7 @@ pub enum OnDuplicate {
 /// [is unimplemented](baton_client::Refusal::is_unimplemented).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
-pub struct NewJob(pub(super) job_queue::NewJob, pub(super) bool);
+pub struct NewJob(pub(super) job_queue::NewJob);
 
 impl<P: AsRef<[u8]>> From<P> for NewJob {
     fn from(payload: P) -> Self {
@@ -47,7 +47,7 @@ impl NewJob {
     /// Returns a job with this payload.
     pub fn new(payload: impl AsRef<[u8]>) -> Self {
         let payload = Bytes::copy_from_slice(payload.as_ref());
-        Self(job_queue::NewJob::new(payload), false)
+        Self(job_queue::NewJob::new(payload))
     }
 
     /// Returns a job whose payload is `value` as JSON.
@@ -132,7 +132,7 @@ impl NewJob {
     /// [batch](crate::Queue::push_batch), start once every part has finished or is dead.
     /// [`Job::batch`](crate::Job::batch) has the counts.
     pub fn allow_dead_parts(mut self) -> Self {
-        self.1 = true;
+        self.0.metadata.relations.allows_dead_parts = true;
         self
     }
 
@@ -167,7 +167,7 @@ impl NewJob {
         let used = [
             (relations.tenant.is_some(), "tenants"),
             (
-                relations.part_of.is_some() || relations.after.is_some() || self.1,
+                relations.part_of.is_some() || relations.after.is_some(),
                 "batches or sets of jobs",
             ),
             (!options.headers.is_empty(), "job headers"),
@@ -230,7 +230,7 @@ impl NewJob {
             part_of: job.metadata.relations.part_of.clone().unwrap_or_default(),
             after: job.metadata.relations.after.clone().unwrap_or_default(),
             allow_empty_set: job.allows_empty_set,
-            allow_dead_parts: self.1,
+            allow_dead_parts: job.metadata.relations.allows_dead_parts,
         }
     }
 

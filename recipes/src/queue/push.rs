@@ -171,7 +171,7 @@ impl SessionQueue {
 }
 
 /// Returns the names under which a job's push is ordered. A queue's name contains no `/`.
-fn order_names(queue: &str, NewJob(job, _): &NewJob) -> impl Iterator<Item = String> {
+fn order_names(queue: &str, NewJob(job): &NewJob) -> impl Iterator<Item = String> {
     let fields = [("group", &job.metadata.group), ("key", &job.metadata.key)];
     fields
         .into_iter()

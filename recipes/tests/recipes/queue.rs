@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use baton_client::{Client, Delete, Get, Op, Outcome, Put, Txn};
+use baton_client::{Client, Delete, Op, Outcome, Put, Txn};
 use baton_recipes::{Baton, Error, Job, JobState, LossReason, NewJob, Queue};
 use baton_test_cluster::grpc_proxy::{Action, Proxy};
 use tokio::sync::watch;

@@ -54,7 +54,7 @@ impl SessionQueue {
         let (mut seen, mut more) = (BTreeSet::new(), 0);
         for jobs in jobs.chunks(BATCH_MAX) {
             let owners = self.inner.read_dedup_keys(jobs).await?;
-            for (NewJob(job, _), owner) in jobs.iter().zip(owners) {
+            for (NewJob(job), owner) in jobs.iter().zip(owners) {
                 let key = job.metadata.key.as_ref();
                 more += usize::from(owner.is_none() && key.is_none_or(|key| seen.insert(key)));
             }
@@ -103,7 +103,7 @@ impl Inner {
         let (mut txn, mut ids) = (Txn::new(), Vec::with_capacity(jobs.len()));
         let unchanged = policy.map(|revision| if_modified(&self.keys.policy(), revision));
         txn.request.compare.extend(unchanged);
-        for (index, NewJob(job, _)) in jobs.iter().enumerate() {
+        for (index, NewJob(job)) in jobs.iter().enumerate() {
             let id = JobId::new(job.priority, now, random, (jobs.len() > 1).then_some(index));
             let op = job.push(&self.keys, id.as_str(), false);
             txn = txn.then(Op { op });

@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
-use baton_client::Outcome;
 use baton_client::pb::RequestOp;
+use baton_client::{Outcome, Refusal};
 
 use super::handler::{ActiveJob, Settled, Verdict};
 use crate::queue::Job;
 use crate::queue::ack::request_ops;
 use crate::queue::ack_coalescing::AckCoalescer;
 use crate::queue::claim::Retry;
+use crate::queue::rpc::is_refusal;
 use crate::{Error, LossReason};
 
 /// Reports the verdict. With `claiming`, an acknowledgement also claims the next job of its queue, which is returned.
@@ -58,6 +59,7 @@ async fn ack(
     next: &mut Option<Job>,
 ) -> Result<Settled, Error> {
     let can_share = results.is_empty() && job.claim.effects.lock().can_share_request();
+    let mut no_space = None;
     loop {
         let acked = match claiming {
             Some(acks) if can_share => {
@@ -75,7 +77,12 @@ async fn ack(
                 return Ok(Settled::Acked);
             }
             // The refusal may concern the claim, or another job of the batch.
-            Err(error) if is_refused(&error) && claiming.is_some() => claiming = None,
+            Err(error) if is_refused(&error) && claiming.is_some() => {
+                claiming = None;
+                no_space = Some(error).filter(|it| is_refusal(it, Refusal::is_no_space));
+            }
+            // The server postpones a job whose acknowledgement does not fit into the store.
+            Err(stale @ Error::Stale { .. }) => return Err(no_space.unwrap_or(stale)),
             Err(error) => return fail_if_refused(job, "acknowledgement", error).await,
         }
     }
@@ -94,7 +101,10 @@ async fn fail_if_refused(job: &Job, request: &str, error: Error) -> Result<Settl
         return Err(error);
     }
     let reason = format!("the {request} was refused: {error}");
-    fail(job, &reason, Retry::ByPolicy).await
+    match fail(job, &reason, Retry::ByPolicy).await {
+        Err(Error::Stale { .. }) => Err(error),
+        failed => failed,
+    }
 }
 
 fn is_refused(error: &Error) -> bool {
