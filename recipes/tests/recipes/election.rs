@@ -4,7 +4,7 @@ use std::future::pending;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use baton_client::{Client, Put};
+use baton_client::Put;
 use baton_recipes::{
     Baton, Error, Fence, Grant, LeaderEvent, LeaderLatch, Leadership, LossReason, Lost, Token,
 };

@@ -52,7 +52,7 @@ on_both! {
         let mut state = session.state();
         let deadline = |state: SessionState| match state {
             SessionState::Safe { until } | SessionState::Jeopardy { until } => until,
-            SessionState::Lost(reason) => panic!("{reason}"),
+            state => panic!("{state:?}"),
         };
         let first = deadline(*state.borrow());
         while deadline(*state.borrow_and_update()) < first.plus(TTL) {

@@ -454,7 +454,7 @@ fn configure_changes_only_the_given_settings_and_create_changes_none() {
         let info = group.info().await.unwrap();
         let settings = (info.count, info.drain_timeout, info.rejoin_delay);
         assert_eq!(settings, (4, NEVER, NEVER));
-        assert_eq!(ShardGroup::list(&server.client).await.unwrap(), ["g"]);
+        assert_eq!(handle(&server.client).shard_groups().await.unwrap(), ["g"]);
         group.delete().await.unwrap();
         assert_eq!(code(&group.info().await.unwrap_err()), Some(Code::NotFound));
     });

@@ -24,6 +24,8 @@ class Language:
     infers_busy: bool = False
     #: The signal reaches child work: it fires when a callback ends, and `close()` signals a bare hold instead of releasing it.
     signals_children: bool = True
+    #: The client knows when work has stopped, so it renews a hold until then instead of allowing the work one stop margin.
+    awaits_work: bool = False
 
 
 LANGUAGES = (
@@ -32,7 +34,7 @@ LANGUAGES = (
     Language("go", SDK / "go/driver/run", libc_clock=False),
     Language("typescript", SDK / "typescript/driver/run", dynamic=True, event_loop=True),
     Language("java", SDK / "java/driver/run", interrupts=True),
-    Language("rust", SDK / "conformance/rust/run", event_loop=True, grpc=True, infers_busy=True, signals_children=False),
+    Language("rust", SDK / "conformance/rust/run", event_loop=True, grpc=True, infers_busy=True, awaits_work=True),
 )
 
 #: Holds a lock for as long as a connection lasts. The runner's tests use it to show that the scenarios detect an unsafe client.

@@ -2,10 +2,9 @@
 
 import asyncio
 import base64
-from functools import wraps
 
 from ..api import Json
-from ..case import Body, case
+from ..case import case
 from ..cluster import DATA_PREFIX
 from ..driver import Command, Driver
 from ..trial import Trial
@@ -17,21 +16,7 @@ MARGIN_TTL = 30
 _STOP_MARGIN = MARGIN_TTL / 10
 
 
-def sdks_only(body: Body) -> Body:
-    """Limits a case to the clients that follow "Work under a hold" in docs/session-protocol.md."""
-
-    @wraps(body)
-    async def limited(t: Trial) -> None:
-        if t.language.signals_children:
-            await body(t)
-        else:
-            t.notes.append("does not follow these rules yet")
-
-    return limited
-
-
 @case(43, quick=True, seconds=3)
-@sdks_only
 async def callback_ends(t: Trial) -> None:
     """When a lock block or a leader's callback returns or fails, its signal fires and check() fails before a successor starts."""
     driver = await t.driver(ttl=MARGIN_TTL)
@@ -47,9 +32,11 @@ async def callback_ends(t: Trial) -> None:
 
 
 @case(43, seconds=3)
-@sdks_only
 async def failed_leader(t: Trial) -> None:
     """The child work of a leader whose callback has failed gets one stop margin before a successor starts."""
+    if t.language.awaits_work:
+        t.notes.append("waits for the child work itself, which the library's tests cover")
+        return
     name = t.name("election")
     term = await (await t.driver(ttl=MARGIN_TTL)).send("lead", name=name, value="driver").started()
     rival = await t.rival(name)
@@ -59,7 +46,6 @@ async def failed_leader(t: Trial) -> None:
 
 
 @case(43, seconds=8)
-@sdks_only
 async def callback_runs_again(t: Trial) -> None:
     """A leader's callback that runs again with the same token has a new handle, and the earlier one stays signalled."""
     driver, proxy = await t.proxied(ttl=MARGIN_TTL, env={"BATON_SESSION_GRACE": "60s", "BATON_COMMAND_TIMEOUT": "5s"})
@@ -89,7 +75,6 @@ async def _called(candidate: Command, event: str) -> bool:
 
 
 @case(43, seconds=5)
-@sdks_only
 async def candidate_outlives_an_error(t: Trial) -> None:
     """An error that ends a foreground campaign only delays a background candidate, and health() reports it meanwhile."""
     name = t.name("election")
@@ -116,7 +101,6 @@ async def candidate_outlives_an_error(t: Trial) -> None:
 
 
 @case(43, seconds=3)
-@sdks_only
 async def listeners(t: Trial) -> None:
     """A listener's stop does not overtake its slow start, and no slow listener delays that of another candidate."""
     driver = await t.driver()
@@ -139,9 +123,11 @@ async def listeners(t: Trial) -> None:
 
 
 @case(43, quick=True)
-@sdks_only
 async def candidate_names_the_leader(t: Trial) -> None:
     """A candidate tells who leads. It names itself exactly while it leads, also inside its listener."""
+    if t.language.grpc:
+        t.notes.append("a latch names no leader")
+        return
     name = t.name("election")
     driver, predecessor = await t.driver(), await t.rival(name)
     candidate = await _candidate(driver, name)
@@ -174,7 +160,6 @@ async def candidate_names_the_leader(t: Trial) -> None:
 
 
 @case(43, quick=True)
-@sdks_only
 async def released_by_another(t: Trial) -> None:
     """If another thread or task releases the lock of a running block, the block is signalled before a successor starts."""
     name = t.name("lock")
@@ -187,9 +172,11 @@ async def released_by_another(t: Trial) -> None:
 
 
 @case(43)
-@sdks_only
 async def another_limit(t: Trial) -> None:
     """A client that opens a semaphore with another limit than the stored one logs a warning, once."""
+    if t.language.grpc:
+        t.notes.append("the library logs only through the application's subscriber")
+        return
     name = t.name("semaphore")
     driver = await t.driver()
 

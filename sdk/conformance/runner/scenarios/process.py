@@ -81,7 +81,7 @@ async def thousand_holds(t: Trial) -> None:
 
     async with t.group.turn, t.group.cpus.reserve():
         # Nothing releases the holds, so close() would wait for a whole stop margin.
-        driver = await t.spawn(env={"BATON_CLOSE_TIMEOUT": "1s"} if t.language.signals_children else {})
+        driver = await t.spawn(env={} if t.language.awaits_work else {"BATON_CLOSE_TIMEOUT": "1s"})
         tasks, threads = await _tasks(driver), driver.process.threads()
         await asyncio.gather(*(acquire() for _ in range(CONCURRENT_ACQUIRES)))
         for what, count, limit in (
@@ -92,7 +92,8 @@ async def thousand_holds(t: Trial) -> None:
             t.log(f"{HOLDS} holds added {count} {what}")
             expect(count <= limit, f"{HOLDS} holds added {count} {what}; the limit is {limit}")
         await driver.send("close").ends_with(None)
-    if not t.language.signals_children:
+    if t.language.awaits_work:
+        # The driver has dropped the guards that nothing watches.
         for name in (names[0], names[-1]):
             await t.expect_tokens(name, [], "after close()")
 

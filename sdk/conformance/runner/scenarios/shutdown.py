@@ -8,22 +8,21 @@ from ..driver import Driver, Work
 from ..trial import LONG_TTL, Trial
 from ..waiting import expect
 from .loss import VIGIL
-from .ownership import MARGIN_TTL, sdks_only
+from .ownership import MARGIN_TTL
 
 _PATIENT = {"BATON_CLOSE_TIMEOUT": f"{LONG_TTL}s"}
 
 
 async def _hold_bare(t: Trial, driver: Driver) -> Work:
-    return await driver.send("acquire", name=t.name("lock", "bare"), watch=t.language.signals_children).started()
+    return await driver.send("acquire", name=t.name("lock", "bare"), watch=True).started()
 
 
 async def _release_at_signal(t: Trial, bare: Work) -> None:
-    """Ends a bare hold during close(). The Rust driver has dropped its guard by itself."""
-    if t.language.signals_children:
-        await bare.signalled()
-        await t.expect_tokens(bare.span.resource, [bare.token], "after its signal, but before its release")
-        # Only a release by the owner reports Lost, and the driver releases from another thread or task.
-        await bare.send("release").ends_with(None, "Lost")
+    """Ends a bare hold during close()."""
+    await bare.signalled()
+    await t.expect_tokens(bare.span.resource, [bare.token], "after its signal, but before its release")
+    # Only a release by the owner reports Lost, and the driver releases from another thread or task.
+    await bare.send("release").ends_with(None, "Lost")
 
 
 @case(29, quick=True, seconds=2)
@@ -41,8 +40,7 @@ async def close_waits(t: Trial) -> None:
     expect(not rival.span, "close() released the lock under a running block")
     await waiter.ends_with("Closed")
     await work.expect_safe("during close()")
-    if t.language.signals_children:
-        await bare.expect_safe("while a block, which may rely on it, was running")
+    await bare.expect_safe("while a block, which may rely on it, was running")
     await work.send("put", key=DATA_PREFIX + t.name("key"), value="closing").ends_with(None)
     await work.send("nest", name=t.name("lock", "inner")).ends_with(None)
     expect(not closing.result, "close() returned while a block was running")
@@ -54,11 +52,10 @@ async def close_waits(t: Trial) -> None:
 
 
 @case(29, quick=True, seconds=5)
-@sdks_only
 async def close_keeps_bare_holds(t: Trial) -> None:
     """close() signals a bare lock or leadership that is never released, returns, and does not hand it over."""
-    driver = await t.driver(ttl=MARGIN_TTL, env=_PATIENT)
-    leader = await driver.send("acquire", name=t.name("election"), election=True, value="driver").started()
+    driver = await t.driver(ttl=MARGIN_TTL, env={"BATON_CLOSE_TIMEOUT": "1s"} if t.language.awaits_work else _PATIENT)
+    leader = await driver.send("acquire", name=t.name("election"), election=True, value="driver", watch=t.language.awaits_work).started()
     holds = (await _hold_bare(t, driver), leader)
     await driver.send("close").ends_with(None)
     await asyncio.sleep(VIGIL)
@@ -80,14 +77,18 @@ async def close_times_out(t: Trial) -> None:
     expect(waited > timeout - 0.1, f"the block was signalled {waited:.3f} s into a close timeout of {timeout} s")
     await closing.done()
     await work.expect_lost("after the close timeout")
-    if t.language.signals_children:
-        await bare.expect_over("after the close timeout")
-        await t.expect_tokens(bare.span.resource, [bare.token], "right after the close timeout")
-    else:
-        await t.queued(bare.span.resource, 0)
+    await bare.expect_over("after the close timeout")
+    await t.expect_tokens(bare.span.resource, [bare.token], "right after the close timeout")
     await t.expect_tokens(name, [work.token, rival.token], "right after the close timeout")
-    await rival.granted()
-    await work.leave("Lost")
+    if t.language.awaits_work:
+        t.notes.append("renews a hold until its work has stopped")
+        await asyncio.sleep(t.ttl + VIGIL)
+        expect(not rival.span, "the lock expired under a running block")
+        await work.leave("Lost")
+        await rival.granted()
+    else:
+        await rival.granted()
+        await work.leave("Lost")
 
 
 @case(29, seconds=2)

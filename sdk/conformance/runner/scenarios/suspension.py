@@ -40,8 +40,7 @@ async def _expect_resumed(t: Trial, candidate: Command) -> None:
     first, second = candidate.works[0], await candidate.started(2)
     expect(second.token == first.token, f"the candidate's term continued with token {second.token} instead of {first.token}")
     await second.expect_safe("in the resumed term")
-    if t.language.signals_children:
-        await first.expect_over("in the resumed term")
+    await first.expect_over("in the resumed term")
 
 
 async def _ride_out(t: Trial, fault: Callable[[], Awaitable[None]]) -> None:

@@ -78,8 +78,8 @@ async def hold_bare_until_closed(app: App, client: Client, is_ready: asyncio.Eve
     if not command.works:
         return
     work = command.works[0]
-    # Most child work is slower to stop than close() is willing to wait.
-    is_prompt = rng.random() < 0.3
+    # Most child work is slower to stop than close() is willing to wait, unless it waits for its whole timeout.
+    is_prompt = rng.random() < 0.3 or client.language.awaits_work
     await app.until(f"the shutdown of {driver.name}", lambda: client.is_closed or (is_prompt and work.signal))
     end = await app.trial.end_of(work.span)
     judge_unreleased(work.span, end, read_at=now(), grace=client.grace)
