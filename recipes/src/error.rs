@@ -108,7 +108,7 @@ pub enum Error {
     },
     /// The request exceeds the semaphore's limit. No permits were acquired.
     #[error(
-        "cannot acquire {wanted} permits of semaphore {name:?}: its limit is {limit}; request fewer, or raise the limit"
+        "cannot acquire {wanted} permits of {name:?}: the semaphore's limit is {limit}; request fewer, or raise the limit"
     )]
     TooManyPermits {
         /// Name of the semaphore.

@@ -63,6 +63,7 @@ impl MultiLock {
 
 /// The guard of a multi-lock. Dropping it releases the locks in the background; [`release`](Self::release) also waits for that.
 /// It dereferences to [`Grant`], whose writes require *all* the locks, and which is [lost](Grant::lost) when any one of them is.
+/// The other locks then stay held until the guard is dropped.
 #[derive(Debug)]
 #[must_use = "the locks are released immediately when this is dropped"]
 pub struct MultiGuard {

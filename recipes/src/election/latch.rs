@@ -2,17 +2,39 @@
 
 use std::future::pending;
 use std::sync::Arc;
+use std::time::Duration;
 
+use baton_client::Code;
+use baton_client::simulation::chance;
 use tokio::sync::{oneshot, watch};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::{Election, Leadership};
 use crate::session::HealthReporter;
 use crate::{Error, Grant, LossReason};
 
+/// Bounds of the retry delay, to which up to as much jitter is added.
+const RETRY_FIRST: Duration = Duration::from_millis(200);
+const RETRY_MAX: Duration = Duration::from_millis(2500);
+
+/// Time after which a waiting candidate would have noticed a name collision.
+const ACCEPTED_AFTER: Duration = Duration::from_secs(4);
+
+fn is_retried(error: &Error) -> bool {
+    match error {
+        Error::NameCollision(_) => true,
+        Error::Client(error) => error
+            .refusal()
+            .is_some_and(|it| it.code == Code::ResourceExhausted),
+        _ => false,
+    }
+}
+
 impl Election {
     /// Campaigns on the handle's thread, as [`run`](Self::run) does: again after each loss, through
-    /// any outage, and until a permanent error such as a denial [ends](LeaderLatch::ended) it.
+    /// any outage, and until a denial, a failed login or an invalid name [ends](LeaderLatch::ended) it.
+    /// It retries after a name collision or while the store is full, and
+    /// [`Baton::health`](crate::Baton::health) returns that error meanwhile.
     ///
     /// Dropping the latch resigns in the background. At a [shutdown](crate::Baton::shutdown), the
     /// latch stops leading at once, and resigns when it is dropped or after the
@@ -25,13 +47,10 @@ impl Election {
         let health = self.baton.health_reporter();
         let _health = health.clone();
         self.baton.spawn(async move {
-            // The channel closes only after the result is known.
-            let sender = publisher.clone();
-            let lead = async move |leadership| publish(leadership, sender.clone()).await;
             let result = tokio::select! {
                 biased;
                 _ = stopped => None,
-                result = election.run(value, lead) => Some(result),
+                result = election.keep_running(value, publisher.clone(), health.clone()) => Some(result),
             };
             match &result {
                 Some(Ok(())) => {}
@@ -49,6 +68,44 @@ impl Election {
             result,
             stop,
             _health,
+        }
+    }
+
+    /// Runs the campaign again after each error that the state of the store has caused.
+    async fn keep_running(
+        &self,
+        value: Vec<u8>,
+        publisher: watch::Sender<Option<Grant>>,
+        health: HealthReporter,
+    ) -> Result<(), Error> {
+        let mut delay = RETRY_FIRST;
+        loop {
+            let (sender, reporter) = (publisher.clone(), health.clone());
+            let lead = async move |leadership| {
+                reporter.clear();
+                publish(leadership, sender.clone()).await
+            };
+            let accepted = async {
+                sleep(ACCEPTED_AFTER).await;
+                health.clear();
+                delay = RETRY_FIRST;
+                pending().await
+            };
+            let result = tokio::select! {
+                biased;
+                result = self.run(value.clone(), lead) => result,
+                never = accepted => never,
+            };
+            match result {
+                Err(error) if is_retried(&error) => {
+                    tracing::warn!(name = %self.name, "retrying the campaign: {error}");
+                    health.fail(error);
+                }
+                result => return result,
+            }
+            let jitter = delay.mul_f64((chance() % 100) as f64 / 100.0);
+            let _ = timeout(delay + jitter, self.baton.closed()).await;
+            delay = RETRY_MAX.min(delay * 2);
         }
     }
 
@@ -121,7 +178,7 @@ impl LeaderLatch {
     /// Waits until the latch has ended, and returns `Ok` after a shutdown. Cancel safe.
     ///
     /// # Errors
-    /// The permanent errors of [`Election::run`]. [`Baton::health`](crate::Baton::health) also
+    /// The error that has [ended](Election::latch) the latch. [`Baton::health`](crate::Baton::health) also
     /// returns that error until the latch is dropped.
     pub async fn ended(&self) -> Result<(), Error> {
         let mut result = self.result.clone();

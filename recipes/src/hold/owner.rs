@@ -5,6 +5,7 @@ use std::sync::Arc;
 use baton_client::Txn;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
+use tracing::instrument::WithSubscriber;
 use tracing::{Instrument, Span};
 
 use super::attempt::{Attempt, Position};
@@ -77,9 +78,9 @@ impl Hold {
             attempt.enqueued = Some(sender);
             (callback, position)
         });
-        session
-            .shared()
-            .spawn(attempt.run(running, shared, reservation, reply, received));
+        let task = attempt.run(running, shared, reservation, reply, received);
+        // The task's span has a parent, which only the caller's subscriber knows.
+        session.shared().spawn(task.with_current_subscriber());
         let response = async {
             // The callback is the application's, so it must not run on the handle's thread.
             if let Some((callback, position)) = on_enqueued

@@ -139,6 +139,9 @@ impl Serving<'_> {
                 self.work_ended(ready).await;
             }
         }
+        // A shutdown waits briefly for a reply, but not through an outage.
+        let has_caller = matches!(end, End::Released(Some(_)) | End::Handover(..));
+        let _cleanup = has_caller.then(|| shared.cleanup());
         drop(in_use);
         // The reservation is dropped before a reply, so that the caller can reacquire at once.
         match end {

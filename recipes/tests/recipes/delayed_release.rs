@@ -36,7 +36,7 @@ on_both! {
         signal.await;
         let next = spawn_waiter(outer.lock()).await;
         drop(end);
-        next.await.unwrap().unwrap();
+        drop(next.await.unwrap().unwrap());
     }
 
     async fn a_downgrade_admits_readers_only_after_the_writers_work(server: Server) {
@@ -46,7 +46,7 @@ on_both! {
         let read = write.downgrade().await.unwrap();
         let next = spawn_waiter(lock.read()).await;
         drop(work);
-        next.await.unwrap().unwrap();
+        drop(next.await.unwrap().unwrap());
         read.put("still", "held").await.unwrap();
     }
 
