@@ -35,7 +35,7 @@ impl Child {
         let next = spawn_waiter(server.long_handle().await.mutex("m").lock()).await;
         self.fence.verify(&server.client).await.unwrap();
         drop(self._end);
-        next.await.unwrap().unwrap();
+        drop(next.await.unwrap().unwrap());
         reason
     }
 }

@@ -189,15 +189,14 @@ on_both! {
         assert!(changes.borrow().is_none());
     }
 
-    async fn health_reports_a_refused_latch_until_it_leads(server: Server) {
+    async fn a_denial_ends_a_latch_and_fails_the_health_check(server: Server) {
         let (proxy, baton) = server.proxied_handle(Duration::from_secs(30)).await;
         proxy.always(Action::Deny, |path, message| puts(path, message, "e/"));
         let latch = baton.election("e").latch("a");
-        while baton.health().await.is_ok() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-        proxy.rule(|_, _| Action::Pass);
-        latch.changes().wait_for(Option::is_some).await.unwrap();
+        let error = latch.ended().await.unwrap_err();
+        assert!(matches!(error, Error::Client(_)), "{error}");
+        assert_eq!(baton.health().await.unwrap_err().to_string(), error.to_string());
+        drop(latch);
         baton.health().await.unwrap();
     }
 

@@ -140,22 +140,25 @@ on_both! {
         }
     }
 
-    async fn a_shutdown_ends_the_term_of_a_candidate_that_is_no_longer_polled(server: Server) {
+    async fn a_shutdown_signals_a_candidate_that_is_no_longer_polled_and_ends_with_its_future(server: Server) {
+        // Neither the lease nor the close timeout ends a term within the test.
         let hour = Duration::from_secs(3600);
-        let builder = Baton::builder(&server.client).ttl(TTL).close_timeout(hour);
-        let baton = builder.leader_stop_timeout(Duration::ZERO).build();
+        let baton = Baton::builder(&server.client).ttl(hour).close_timeout(hour).build();
         let (election, (leads, mut terms)) = (baton.election("e"), unbounded_channel());
-        let mut run = Box::pin(election.run("", async move |_| {
-            leads.send(())?;
+        let mut run = Box::pin(election.run("", async move |leader| {
+            let _ = leads.send(leader.lost());
             pending().await
         }));
-        tokio::select! {
+        let signal = tokio::select! {
             result = &mut run => panic!("the candidate ended with {result:?}"),
-            _ = terms.recv() => {}
-        }
-        baton.shutdown().await.unwrap();
+            signal = terms.recv() => signal.unwrap(),
+        };
+        let stop = async {
+            assert_eq!(signal.await, LossReason::Closed);
+            drop(run);
+        };
+        tokio::join!(baton.shutdown(), stop).0.unwrap();
         assert_eq!(server.count("e/").await, 0);
-        run.await.unwrap();
     }
 
     async fn a_leaders_own_error_ends_the_campaign(server: Server) {

@@ -41,7 +41,7 @@ on_both! {
         assert_eq!((reported.revision, reported.events.len()), (released, 2));
     }
 
-    async fn losing_one_lock_releases_all_and_fences_writes(server: Server) {
+    async fn losing_one_lock_fences_writes_and_the_rest_is_released_with_the_guard(server: Server) {
         let (a, b) = (server.handle().await, server.handle().await);
         let guard = a.multi_lock(["a", "b"]).lock().await.unwrap();
         guard.put("data", "1").await.unwrap();
@@ -50,6 +50,8 @@ on_both! {
         b.mutex("b").force_release(guard.token()).await.unwrap();
         assert!(guard.put("data", "2").await.is_err());
         assert_eq!(guard.lost().await, LossReason::Removed);
+        guard.fences()[0].verify(&server.client).await.unwrap();
+        drop(guard);
         next.await.unwrap().unwrap().release().await.unwrap();
         server.wait_for_count("b/", 0).await;
     }

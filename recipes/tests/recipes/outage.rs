@@ -45,20 +45,16 @@ on_both! {
         assert!(<[Error; 4]>::from(errors.clone()).iter().all(is_unavailable), "{errors:?}");
     }
 
-    async fn a_revival_outlasts_request_timeouts(server: Server) {
+    async fn a_revival_counts_its_job_when_the_response_is_lost(server: Server) {
         let queue = server.handle().await.queue("q").unwrap();
         queue.push("job").await.unwrap();
         let job = queue.pop().await.unwrap();
         let id = job.id().clone();
         job.bury("failed").await.unwrap();
-        let timeout = Duration::from_millis(100);
-        let (proxy, baton) = server.handle_with_request_timeout(timeout).await;
+        let (proxy, baton) = server.proxied_handle(Duration::from_secs(600)).await;
         let queue = baton.queue("q").unwrap();
-        proxy.cut();
-        let mut revival = Box::pin(queue.revive([&id]));
-        tokio::time::timeout(timeout * 5, &mut revival).await.unwrap_err();
-        proxy.heal();
-        assert_eq!(revival.await.unwrap(), 1);
+        proxy.once(Action::DropResponse, |path, message| path.ends_with("/ReviveJobs") || deletes(path, message, ""));
+        assert_eq!(queue.revive([&id]).await.unwrap(), 1);
     }
 
     async fn a_lost_session_releases_each_hold_when_its_work_has_stopped(server: Server) {

@@ -264,14 +264,6 @@ pub fn deletes(path: &str, message: &[u8], prefix: &str) -> bool {
     })
 }
 
-/// Whether a call is a transaction that reads a range from the start of the directory `prefix`.
-pub fn scans(path: &str, message: &[u8], prefix: &str) -> bool {
-    ops(path, message).any(|op| match op {
-        Request::RequestRange(range) => range.key == prefix.as_bytes(),
-        _ => false,
-    })
-}
-
 /// Returns the operations of a transaction's success branch, including those of nested transactions.
 fn ops(path: &str, message: &[u8]) -> impl Iterator<Item = Request> {
     let txn = path
