@@ -60,7 +60,7 @@ pub enum Dir {
     /// `config/dead/<key>`: the ID of the dead job with the newest payload of a deduplication key.
     DeadKey,
     /// `config/held/<queue>/<tenant>-<tenant>`: the first tenant is held back while `<queue>` is
-    /// full and has available follow-ups of the second. The value is the time of its next turn.
+    /// full and follow-ups of the second wait there. The value is the time of its next turn.
     Held,
     /// `config/overfilled/<queue>`: the predecessor of [`Dir::Held`], at feature level 21.
     Overfilled,

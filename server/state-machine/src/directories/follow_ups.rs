@@ -4,37 +4,45 @@
 
 use std::collections::BTreeMap;
 
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+struct Counts {
+    /// The follow-ups that are available, claimed, or blocked in their group.
+    backlog: i64,
+    /// Those that are available or claimed.
+    entries: i64,
+    claims: i64,
+}
+
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct FollowUps {
     live: i64,
-    /// Those that are delayed or wait for a set.
-    deferred: i64,
-    /// The entries without the claims, for each tenant's tag.
-    available: BTreeMap<u64, i64>,
+    backlog: i64,
+    by_tenant: BTreeMap<u64, Counts>,
 }
 
 impl FollowUps {
     /// Counts the creation or deletion of the key `<dir>/<tail>`.
     pub(super) fn update(&mut self, dir: &[u8], tail: &[u8], tenant: u64, is_live: bool) {
-        let (live, deferred, available) = match dir {
-            b"job" => (1, 0, 1),
-            b"body" => (1, 0, 0),
-            b"dead" => (-1, 0, 0),
-            b"later" => (0, 1, 0),
-            b"group" if tail.starts_with(b"/") => (0, 1, 0),
-            b"item" => (0, 0, 1),
-            b"claim" => (0, 0, -1),
+        let (live, backlog, entries, claims) = match dir {
+            b"job" => (1, 1, 1, 0),
+            b"body" => (1, 1, 0, 0),
+            b"dead" => (-1, -1, 0, 0),
+            b"later" => (0, -1, 0, 0),
+            // The job waits for a set.
+            b"group" if tail.starts_with(b"/") => (0, -1, 0, 0),
+            b"item" => (0, 0, 1, 0),
+            b"claim" => (0, 0, 0, 1),
             _ => return,
         };
         let sign = if is_live { 1 } else { -1 };
         self.live += sign * live;
-        self.deferred += sign * deferred;
-        if available != 0 {
-            let count = self.available.entry(tenant).or_default();
-            *count += sign * available;
-            if *count == 0 {
-                self.available.remove(&tenant);
-            }
+        self.backlog += sign * backlog;
+        let counts = self.by_tenant.entry(tenant).or_default();
+        counts.backlog += sign * backlog;
+        counts.entries += sign * entries;
+        counts.claims += sign * claims;
+        if *counts == Counts::default() {
+            self.by_tenant.remove(&tenant);
         }
     }
 
@@ -45,12 +53,13 @@ impl FollowUps {
 
     /// Counts those that are available, claimed, or blocked in their group.
     pub fn backlog(&self) -> u64 {
-        (self.live - self.deferred).try_into().unwrap_or(0)
+        self.backlog.try_into().unwrap_or(0)
     }
 
-    /// Counts the available ones of the tenant with this tag.
-    pub fn available(&self, tenant: u64) -> u64 {
-        let count = self.available.get(&tenant).copied();
-        count.and_then(|it| it.try_into().ok()).unwrap_or(0)
+    /// Counts the unclaimed backlog of the tenant with this tag. Returns 0 if all of it is blocked,
+    /// because a group can wait for a retry for days.
+    pub fn waiting(&self, tenant: u64) -> u64 {
+        let counts = self.by_tenant.get(&tenant).filter(|it| it.entries > 0);
+        counts.map_or(0, |it| (it.backlog - it.claims).try_into().unwrap_or(0))
     }
 }

@@ -1,8 +1,8 @@
 //! Backpressure slows the tenant that fills a queue, and never refuses finished work.
 //!
 //! Follow-ups that leave their *target* full put a [`Hold`] on the tenant of their job in its
-//! *source* queue. The hold is *active* while the target is full and has available follow-ups of the
-//! waiting tenant. That follows from the state, and the key is deleted only to wake idle workers.
+//! *source* queue. The hold is *active* while the target is full and follow-ups of the tenant
+//! [wait](FollowUps::waiting) there. That follows from the state, and the key is deleted only to wake idle workers.
 //!
 //! The target's handlers may wait for a job of the source, so a held tenant gets a *turn* of one
 //! claim whenever the target has been busy without progress for [`TURN_MS`]. A target that is itself
@@ -123,7 +123,7 @@ impl<'a> Pressure<'a> {
             target
                 .holds
                 .iter()
-                .any(|it| target.follow_ups.available(it.waiting) > 0)
+                .any(|it| target.follow_ups.waiting(it.waiting) > 0)
         };
         self.targets.iter().find(holds_back).map(|it| it.name)
     }
@@ -145,7 +145,7 @@ impl<'a> Pressure<'a> {
         self.targets.iter().flat_map(move |target| {
             let bound = |waiting| Hold { tenant, waiting };
             let holds = target.holds.range(bound(0)..=bound(u64::MAX));
-            let active = holds.filter(|it| target.follow_ups.available(it.waiting) > 0);
+            let active = holds.filter(|it| target.follow_ups.waiting(it.waiting) > 0);
             active.map(move |hold| (target, *hold))
         })
     }
@@ -235,7 +235,7 @@ impl State {
                     (self.is_full(target, archive), self.follow_ups(target));
                 let lifted = holds
                     .iter()
-                    .filter(move |it| !is_full || follow_ups.available(it.waiting) == 0);
+                    .filter(move |it| !is_full || follow_ups.waiting(it.waiting) == 0);
                 lifted.map(move |hold| hold.key(source, target))
             });
         // The jobs that earlier rules have pushed do not count as follow-ups.
@@ -278,7 +278,7 @@ impl State {
                     });
             // The follow-ups may name several tenants. The one with the most drains last.
             let waiting = waiting
-                .map(|tag| (self.follow_ups(target).available(tag), tag))
+                .map(|tag| (self.follow_ups(target).waiting(tag), tag))
                 .max();
             if let Some((1.., waiting)) = waiting {
                 let key = Hold { tenant, waiting }.key(source, target);
@@ -355,9 +355,9 @@ impl State {
             let holds = ids.iter().flat_map(|id| pressure.keys(Tags::of(id).tenant));
             turns.extend(holds.map(|key| (key, Some(now.saturating_add(TURN_MS)))));
         }
-        // As a target: a tenant may have no available follow-up left.
+        // As a target: a tenant may have no waiting follow-up left.
         for tenant in tenants_of_follow_ups(ids.iter()) {
-            if self.follow_ups(keys.name()).available(tenant) == 0 {
+            if self.follow_ups(keys.name()).waiting(tenant) == 0 {
                 let holds = self.holds_waiting_for(keys.name(), tenant);
                 turns.extend(holds.map(|(.., key)| (key, None)));
             }

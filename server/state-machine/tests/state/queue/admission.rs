@@ -15,6 +15,7 @@ fn acknowledge_with_result(jobs: &[pb::Job], key: &str) -> QueueStep {
     step.finish[0].results.push(QueueWrite {
         key: bytes(key),
         value: bytes("v"),
+        is_delete: false,
     });
     step
 }

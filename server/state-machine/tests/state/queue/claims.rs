@@ -30,6 +30,7 @@ fn one_step_acknowledges_writes_results_and_claims() {
     next.finish[0].results.push(QueueWrite {
         key: bytes("out"),
         value: bytes("1"),
+        is_delete: false,
     });
     let outcome = world.step(next);
     assert_eq!(texts(&outcome.jobs), "b");

@@ -1,6 +1,6 @@
 //! Follow-ups and the records of completed jobs.
 
-use baton_proto::log::{QuotaLimits, QuotaSubject, SetQuota};
+use baton_proto::log::QueueWrite;
 use baton_state_machine::ApplyError;
 use prost::Message;
 
@@ -34,19 +34,6 @@ fn retaining() -> Policy {
     }
 }
 
-fn limit_to_one_job(world: &mut World) {
-    world.apply(SetQuota {
-        subject: Some(QuotaSubject {
-            prefix: bytes(keys().root()),
-            ..QuotaSubject::default()
-        }),
-        limits: Some(QuotaLimits {
-            max_keys: Some(1),
-            ..QuotaLimits::default()
-        }),
-    });
-}
-
 #[test]
 fn follow_ups_are_pushed_once_however_often_the_job_is_acknowledged() {
     let (mut world, jobs) = running(Policy::default(), job("a"));
@@ -70,13 +57,13 @@ fn a_follow_up_can_take_the_key_and_the_room_of_its_job() {
         },
         keyed("a"),
     );
-    limit_to_one_job(&mut world);
+    world.limit_jobs(&keys(), 1);
     world.step(continue_with(&jobs, [keyed("b")]));
     assert_eq!(texts(&world.take_after(0)), "b");
 }
 
 #[test]
-fn a_follow_up_that_exceeds_the_capacity_refuses_the_acknowledgement() {
+fn a_follow_up_that_exceeds_the_capacity_refuses_the_acknowledgement_until_level_21() {
     let (mut world, jobs) = running(
         Policy {
             capacity: Some(2),
@@ -86,7 +73,7 @@ fn a_follow_up_that_exceeds_the_capacity_refuses_the_acknowledgement() {
     );
     world.step(push([job("backlog")]));
     assert_eq!(
-        world.rejected(continue_with(&jobs, [job("b"), job("c")])),
+        world.rejected(at_level(21, continue_with(&jobs, [job("b"), job("c")]))),
         ApplyError::QueueFull("q".into())
     );
 }
@@ -107,11 +94,42 @@ fn follow_ups_that_can_never_fit_are_invalid_from_level_20() {
 }
 
 #[test]
-fn a_follow_up_that_exceeds_a_quota_refuses_the_acknowledgement() {
+fn a_follow_up_that_exceeds_a_quota_refuses_the_acknowledgement_until_level_21() {
     let (mut world, jobs) = running(Policy::default(), job("a"));
-    limit_to_one_job(&mut world);
-    let refusal = world.rejected(continue_with(&jobs, [job("b"), job("c")]));
+    world.limit_jobs(&keys(), 1);
+    let step = continue_with(&jobs, [job("b"), job("c")]);
+    let refusal = world.rejected(at_level(21, step.clone()));
     assert!(matches!(refusal, ApplyError::QuotaExceeded(_)));
+    world.step(step);
+    assert_eq!(texts(&world.take(9)), "b c");
+}
+
+fn result(key: &str, is_delete: bool) -> QueueWrite {
+    QueueWrite {
+        key: bytes(key),
+        is_delete,
+        ..QueueWrite::default()
+    }
+}
+
+#[test]
+fn a_quota_refuses_the_results_of_an_acknowledgement_with_follow_ups() {
+    let (mut world, jobs) = running(Policy::default(), job("a"));
+    let other = Keys::new("other").unwrap();
+    world.limit_jobs(&other, 0);
+    let mut step = continue_with(&jobs, [job("b")]);
+    step.finish[0].results = vec![result(&other.path(Dir::Job, "01000/a"), false)];
+    assert!(matches!(world.rejected(step), ApplyError::QuotaExceeded(_)));
+}
+
+#[test]
+fn a_result_can_delete_a_key() {
+    let (mut world, jobs) = running(Policy::default(), job("a"));
+    world.apply(put("pending", "1"));
+    let mut step = finish(&jobs, Action::Acknowledge);
+    step.finish[0].results = vec![result("pending", true)];
+    world.step(step);
+    assert_eq!(world.value("pending"), None);
 }
 
 #[test]
@@ -133,7 +151,7 @@ fn a_completed_job_has_its_payload_output_and_follow_ups() {
 #[test]
 fn a_completed_job_takes_room_from_later_pushes() {
     let (mut world, jobs) = running(retaining(), job("a"));
-    limit_to_one_job(&mut world);
+    world.limit_jobs(&keys(), 1);
     world.step_after(0, finish(&jobs, Action::Acknowledge));
     assert!(matches!(
         world.rejected(push([job("b")])),

@@ -101,7 +101,7 @@ fn a_replacement_does_not_wait_for_the_backoff_of_the_predecessor() {
 
 #[test]
 fn a_job_that_level_17_superseded_is_revived_with_its_own_limit_on_attempts() {
-    for attempts in [0, 5] {
+    for (attempts, limit) in [(0, 25), (5, 5)] {
         let mut world = world();
         world.step(push([QueuePush {
             attempts,
@@ -112,7 +112,7 @@ fn a_job_that_level_17_superseded_is_revived_with_its_own_limit_on_attempts() {
         world.step(at_level(17, finish(&running, Action::Fail)));
         assert_eq!(world.drain(0), ["b"]);
         world.revive(&running[0].id);
-        assert_eq!(world.take(1)[0].max_attempts, attempts);
+        assert_eq!(world.take(1)[0].max_attempts, limit);
     }
 }
 

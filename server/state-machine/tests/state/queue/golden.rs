@@ -1,4 +1,4 @@
-//! Pins what steps write at feature levels 12, 14, 17, 20 and 21. Members of different releases must apply an entry identically, so if a test
+//! Pins what steps write at feature levels 12, 14, 17, 20, 21 and 22. Members of different releases must apply an entry identically, so if a test
 //! here fails, do not update it: keep the behavior for existing entries and introduce a new feature level.
 
 use baton_state_machine::{Event, EventKind};
@@ -116,6 +116,21 @@ fn a_long_history_at_level_21_has_this_checksum() {
         assert!(events.iter().any(covers), "the history lacks {part}");
     }
     assert_eq!(checksum, 3_290_317_103);
+}
+
+#[test]
+fn a_long_history_at_level_22_has_this_checksum() {
+    let (checksum, events) = run(History::next_with_outcomes);
+    for part in ["/held/", "/total/", "/broken/", "/done/", ".f.k", ".d."] {
+        let covers = |it: &Event| {
+            it.kind == EventKind::Delete && String::from_utf8_lossy(&it.kv.key).contains(part)
+        };
+        assert!(events.iter().any(covers), "the history lacks {part}");
+    }
+    let is_turn =
+        |it: &Event| it.kv.version > 1 && String::from_utf8_lossy(&it.kv.key).contains("/held/");
+    assert!(events.iter().any(is_turn), "the history lacks a turn");
+    assert_eq!(checksum, 498_753_506);
 }
 
 type Random = Box<dyn FnMut(u64) -> u64>;

@@ -13,7 +13,7 @@ use baton_recipes_core::job_queue::manage::{
     self, Action, Bulk, ById, Expiry, ManageError, Names, Reader,
 };
 use baton_recipes_core::job_queue::policy::BATCH_MAX;
-use baton_recipes_core::job_queue::{Dir, Keys, Policy, Tags, revive_by_id};
+use baton_recipes_core::job_queue::{Dir, Keys, Policy, revive_by_id};
 use baton_state_machine::{KeyRange, Response, State};
 use bytes::Bytes;
 use rand::rngs::StdRng;
@@ -51,7 +51,7 @@ impl Shared {
     fn push(&mut self, jobs: Vec<QueuePush>) -> Vec<String> {
         let kinds = Vec::from_iter(
             jobs.iter()
-                .map(|job| (job.priority as u16, Tags::default())),
+                .map(|job| (job.priority as u16, super::tags(job))),
         );
         let result = self.world.step(push(jobs)).result;
         let pushed = baton_recipes_core::job_queue::step::pushed(kinds.into_iter(), &result);

@@ -1,6 +1,7 @@
 //! Tests of queue steps, and their fixture.
 
 mod admission;
+mod backpressure;
 mod claims;
 mod completion;
 mod cost;
@@ -12,14 +13,19 @@ mod manage;
 mod model;
 mod options;
 mod oracle;
+mod outcomes;
 mod pipelines;
 mod pushes;
 mod reference;
 mod sets;
 mod tenants;
+mod uniqueness;
 
 use baton_proto::log::queue_finish::Action;
-use baton_proto::log::{Call, Caller, QueueClaim, QueueFinish, QueuePush, QueueStep};
+use baton_proto::log::{
+    Call, Caller, QueueClaim, QueueFinish, QueuePush, QueueStep, QuotaLimits, QuotaSubject,
+    SetQuota,
+};
 use baton_proto::v1 as pb;
 use baton_recipes_core::job_queue::step::RULES_LEVEL;
 use baton_recipes_core::job_queue::{Dir, Keys, Policy, Tags};
@@ -38,6 +44,20 @@ fn world() -> World {
     let mut world = World::new();
     world.apply(grant(LEASE, 60));
     world
+}
+
+/// Returns the tags of a job that is pushed directly.
+fn tags(job: &QueuePush) -> Tags {
+    let [key, tenant, part_of, after] =
+        [&job.key, &job.tenant, &job.part_of, &job.after].map(|it| Tags::hash(it));
+    Tags {
+        is_follow_up: false,
+        allows_dead_parts: job.allows_dead_parts,
+        key,
+        tenant,
+        part_of,
+        after,
+    }
 }
 
 fn job(payload: &str) -> QueuePush {
@@ -67,7 +87,8 @@ fn at_level(level: u32, step: QueueStep) -> QueueStep {
             ..17 => 0,
             17..20 => 17,
             20 => 20,
-            21.. => 21,
+            21 => 21,
+            22.. => 22,
         },
         ..step
     }
@@ -181,6 +202,19 @@ impl World {
             &keys().path(Dir::Config, "policy"),
             str::from_utf8(&value).unwrap(),
         ));
+    }
+
+    fn limit_jobs(&mut self, keys: &Keys, jobs: u64) {
+        self.apply(SetQuota {
+            subject: Some(QuotaSubject {
+                prefix: bytes(keys.root()),
+                ..QuotaSubject::default()
+            }),
+            limits: Some(QuotaLimits {
+                max_keys: Some(jobs),
+                ..QuotaLimits::default()
+            }),
+        });
     }
 
     fn count(&self, dir: Dir) -> usize {

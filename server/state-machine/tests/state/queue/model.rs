@@ -235,6 +235,42 @@ impl<R: FnMut(u64) -> u64> History<R> {
         request
     }
 
+    /// Returns a request with everything that feature level 22 adds.
+    pub fn next_with_outcomes(&mut self) -> Request {
+        match self.below(40) {
+            0 | 1 => {
+                let policy = r#"{"unique_for_ms":9000,"capacity":60,"backoff_ms":300}"#;
+                return put(&keys().path(Dir::Config, "policy"), policy).into();
+            }
+            2 => {
+                let set = Tags::hash(&format!("s{}", self.now / 3000));
+                return put(str::from_utf8(&keys().broken_set(set)).unwrap(), "purged").into();
+            }
+            3 => {
+                let (queue, claims) = ("full".into(), vec![worker(1, 1)]);
+                return QueueStep {
+                    queue,
+                    claims,
+                    now: self.now,
+                    ..at_level(22, step())
+                }
+                .into();
+            }
+            _ => {}
+        }
+        let mut request = self.next_with_pipelines();
+        if let Some(Op::QueueStep(step)) = &mut request.0 {
+            step.rules = 22;
+            if !step.push.is_empty() {
+                (step.remaining, step.is_admitted) = (self.below(3) as u64, self.below(4) == 0);
+            }
+            for job in step.push.iter_mut().filter(|it| !it.after.is_empty()) {
+                job.allows_dead_parts = self.below(2) == 0;
+            }
+        }
+        request
+    }
+
     fn add_options(&mut self, job: &mut QueuePush) {
         if self.below(3) == 0 {
             (job.key, job.on_duplicate) = (format!("k{}", self.below(6)), self.below(3) as i32);
@@ -270,7 +306,15 @@ fn scan(world: &World) -> Vec<String> {
 
 #[test]
 fn restarts_and_caches_do_not_change_what_steps_do() {
-    let levels: [&[u32]; 6] = [&[12], &[16], &[17], &[20], &[21], &[12, 16, 17, 20, 21]];
+    let levels: [&[u32]; 7] = [
+        &[22],
+        &[12],
+        &[16],
+        &[17],
+        &[20],
+        &[21],
+        &[12, 16, 17, 20, 21, 22],
+    ];
     for (seed, levels) in (0..12).zip(levels.into_iter().cycle()) {
         let mut rng = StdRng::seed_from_u64(seed);
         let mut requests = StdRng::seed_from_u64(!seed);
@@ -306,9 +350,32 @@ fn restarts_and_caches_do_not_change_what_steps_do() {
 }
 
 #[test]
+fn restarts_do_not_change_holds_outcomes_or_uniqueness() {
+    for seed in seeds(2) {
+        let mut rng = StdRng::seed_from_u64(seed);
+        let mut history = History::new(|limit| rng.random_range(0..limit));
+        let (mut steady, mut restarting) = (World::new(), World::with_tiny_cache());
+        for round in 0..300 {
+            if round % 10 == 0 {
+                restarting.state = restarting.reloaded();
+            }
+            let request = history.next_with_outcomes();
+            let outcome = steady.apply(request.clone()).outcome;
+            assert_eq!(
+                restarting.apply(request).outcome,
+                outcome,
+                "seed {seed}, round {round}"
+            );
+            outcome.iter().for_each(|it| history.observe(it));
+        }
+        assert!(steady.rows == restarting.rows, "seed {seed}");
+    }
+}
+
+#[test]
 #[ignore = "slow"]
 fn a_history_with_options_never_runs_a_key_twice_at_once_and_leaves_nothing_behind() {
-    let levels: [&[u32]; 5] = [&[16], &[17], &[16, 17], &[20], &[21]];
+    let levels: [&[u32]; 6] = [&[16], &[17], &[16, 17], &[20], &[21], &[22]];
     for (seed, levels) in (0..18).zip(levels.into_iter().cycle()) {
         let mut rng = StdRng::seed_from_u64(seed);
         let mut history = History::new(|limit| rng.random_range(0..limit));

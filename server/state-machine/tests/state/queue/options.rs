@@ -324,3 +324,53 @@ fn an_invalid_new_field_does_not_invalidate_the_fields_of_earlier_levels() {
         2
     );
 }
+
+#[test]
+fn a_job_has_25_attempts_over_days_from_level_22() {
+    const DAY_MS: u64 = 86_400_000;
+    for (level, is_dead, longest_ms) in [(21, false, 600_000), (22, true, DAY_MS)] {
+        let mut world = world();
+        world.set_policy(Policy {
+            jitter_percent: Some(0),
+            ..Policy::default()
+        });
+        world.step(push([job("j")]));
+        let failures: Vec<_> = (0..25)
+            .map(|day| {
+                let jobs = world
+                    .step_after(day * DAY_MS, at_level(level, claim(1)))
+                    .jobs;
+                let failure = at_level(level, finish(&jobs, Action::Fail));
+                world.step_after(day * DAY_MS, failure).result.finished[0]
+            })
+            .collect();
+        assert_eq!(
+            (failures[23].retry_ms, failures[24].is_dead),
+            (longest_ms, is_dead)
+        );
+    }
+}
+
+#[test]
+fn a_claimed_job_has_the_limit_on_attempts_that_applies_to_it() {
+    for (own, workers, stored, expected) in [
+        (0, 0, None, 25),
+        (0, 0, Some(u32::MAX), 0),
+        (0, 0, Some(4), 4),
+        (0, 3, Some(4), 3),
+        (2, 3, Some(4), 2),
+    ] {
+        let mut world = world();
+        world.set_policy(Policy {
+            attempts: stored,
+            ..Policy::default()
+        });
+        world.step(push([QueuePush {
+            attempts: own,
+            ..job("j")
+        }]));
+        let mut step = claim(1);
+        step.claims[0].attempts = workers;
+        assert_eq!(world.step(step).jobs[0].max_attempts, expected);
+    }
+}

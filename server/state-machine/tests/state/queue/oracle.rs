@@ -24,7 +24,13 @@ impl Oracle {
         };
         let is_checked = step.rules >= 17;
         if is_checked && follow_ups(&step).next().is_some() {
-            check_follow_ups(world, step.clone());
+            match step.rules {
+                ..22 => check_follow_ups(world, step.clone()),
+                _ => drop(limited(world, Some(1), Some(1)).step(QueueStep {
+                    claims: Vec::new(),
+                    ..step.clone()
+                })),
+            }
         }
         let sizes = |world: &World| {
             (
@@ -101,7 +107,8 @@ fn count(applied: &Applied, event: JobEvent) -> u64 {
     events.filter(|it| **it == event).count() as u64
 }
 
-/// Follow-ups write what separate pushes after the acknowledgement would, and a limit refuses them exactly if they exceed it.
+/// Until level 21, follow-ups write what separate pushes after the acknowledgement would, and a
+/// limit refuses them exactly if they exceed it.
 fn check_follow_ups(world: &World, mut step: QueueStep) {
     step.claims.clear();
     let (mut together, mut separate) = (limited(world, None, None), limited(world, None, None));

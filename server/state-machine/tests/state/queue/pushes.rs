@@ -50,6 +50,59 @@ fn a_push_above_the_lower_capacity_pushes_nothing() {
     }
 }
 
+fn with_remaining(remaining: u64) -> QueueStep {
+    QueueStep {
+        remaining,
+        capacity: 3,
+        ..push([job("j")])
+    }
+}
+
+#[test]
+fn the_first_step_of_a_list_needs_room_for_all_of_it() {
+    let mut world = world();
+    let is_full = [3, 2].map(|it| world.step(with_remaining(it)).result.is_full);
+    assert_eq!(is_full, [true, false]);
+}
+
+#[test]
+fn the_first_step_of_a_list_needs_a_job_quota_for_all_of_it() {
+    let mut world = world();
+    world.limit_jobs(&keys(), 2);
+    let refusal = world.rejected(with_remaining(2));
+    assert!(matches!(refusal, ApplyError::QuotaExceeded(_)));
+    assert!(!world.step(with_remaining(1)).result.is_full);
+}
+
+#[test]
+fn a_repeated_list_needs_no_room() {
+    let mut world = world();
+    let mut first = with_remaining(2);
+    first.push[0].key = "k".into();
+    world.step(first.clone());
+    world.step(push([job("second"), job("third")]));
+    assert!(!world.step(first).result.is_full);
+}
+
+#[test]
+fn an_admitted_push_skips_the_capacity_but_not_a_quota() {
+    let mut world = world();
+    world.limit_jobs(&keys(), 2);
+    let admitted = QueueStep {
+        capacity: 1,
+        is_admitted: true,
+        ..push([job("a"), job("b")])
+    };
+    assert!(!world.step(admitted.clone()).result.is_full);
+    assert!(matches!(
+        world.rejected(QueueStep {
+            seed: 99,
+            ..admitted
+        }),
+        ApplyError::QuotaExceeded(_)
+    ));
+}
+
 #[test]
 fn duplicates_name_the_existing_job_and_need_no_room() {
     let mut world = world();
@@ -58,10 +111,11 @@ fn duplicates_name_the_existing_job_and_need_no_room() {
         capacity: 2,
         ..push([keyed("b", "x"), keyed("c", "y"), keyed("d", "y")])
     };
-    let jobs = pushed(plain(3), &world.step(step).result);
+    let kinds: Vec<_> = step.push.iter().map(|it| (1000, tags(it))).collect();
+    let jobs = pushed(kinds.iter().copied(), &world.step(step).result);
     let existed: Vec<_> = jobs.iter().map(|job| job.existed).collect();
     assert_eq!(existed, [true, false, true]);
-    assert_eq!(jobs[0].id, pushed(plain(1), &first)[0].id);
+    assert_eq!(jobs[0].id, pushed(kinds[..1].iter().copied(), &first)[0].id);
     assert_eq!(jobs[2].id, jobs[1].id);
     assert_eq!(texts(&world.take(9)), "a c");
 }

@@ -9,14 +9,14 @@ use super::*;
 
 const WEEK_MS: u64 = 7 * 86_400_000;
 
-fn part(job: QueuePush) -> QueuePush {
+pub(super) fn part(job: QueuePush) -> QueuePush {
     QueuePush {
         part_of: "s".into(),
         ..job
     }
 }
 
-fn waiter() -> QueuePush {
+pub(super) fn waiter() -> QueuePush {
     QueuePush {
         after: "s".into(),
         ..job("waiter")
@@ -83,7 +83,7 @@ fn a_set_that_no_job_waits_for_is_forgotten_after_a_week() {
     let mut world = world();
     world.step(push([part(job("part"))]));
     world.drain(0);
-    for (after, keys) in [(WEEK_MS - 1, 1), (WEEK_MS, 0)] {
+    for (after, keys) in [(WEEK_MS - 1, 2), (WEEK_MS, 1), (WEEK_MS, 0)] {
         world.step_after(after, step());
         assert_eq!(world.state.key_count(), keys);
     }

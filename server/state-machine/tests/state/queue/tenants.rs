@@ -3,7 +3,7 @@
 use super::completion::continue_with;
 use super::*;
 
-fn of(tenant: &str) -> QueuePush {
+pub(super) fn of(tenant: &str) -> QueuePush {
     QueuePush {
         tenant: tenant.into(),
         ..job(tenant)

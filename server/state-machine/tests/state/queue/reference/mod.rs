@@ -9,7 +9,7 @@ use baton_proto::log::QueueStepResult;
 use baton_proto::v1::JobState::{self, Available, Blocked, Claimed, Dead, Delayed};
 use baton_recipes_core::job_queue::step::pushed;
 use baton_recipes_core::job_queue::{
-    self, Disposition, Finish, HeldJob, JobMetadata, Relations, id, split_key,
+    self, Disposition, Finish, HeldJob, JobMetadata, id, split_key,
 };
 use baton_state_machine::{Applied, ApplyError, EventKind};
 use rand::rngs::StdRng;
@@ -84,7 +84,11 @@ impl Episode {
             job.tenant = "t".repeat(rng.random_range(0..4));
             let set = format!("s{}", self.now / 10_000 + rng.random_range(0..2));
             if left == 0 && rng.random_bool(0.15) {
-                step.push.push(QueuePush { after: set, ..job });
+                step.push.push(QueuePush {
+                    after: set,
+                    allows_dead_parts: rng.random_bool(0.3),
+                    ..job
+                });
                 break;
             }
             if rng.random_bool(0.3) {
@@ -157,7 +161,7 @@ impl Episode {
     fn keep_up(&mut self) {
         for _ in 0..4 {
             let World { state, rows, .. } = &self.world;
-            let has_work = state.next_queue_upkeep(&keys(), self.now, rows) == Some(0);
+            let has_work = state.next_queue_upkeep(&keys(), RULES_LEVEL, self.now, rows) == Some(0);
             let before = state.revision();
             self.step(step());
             assert_eq!(self.world.state.revision() > before, has_work);
@@ -229,17 +233,9 @@ impl Episode {
             (3, _) | (_, None) => {
                 self.world.expire_dead(self.now);
                 let cutoff = self.now - self.model.policy.dead_retention_ms.unwrap();
-                let waiting = self.model.jobs.iter().filter(|it| it.awaits_set);
-                let mut pending: BTreeSet<_> = waiting.map(|it| it.spec.after.clone()).collect();
-                pending.extend(
-                    self.model
-                        .open_sets
-                        .iter()
-                        .filter(|it| !it.is_empty())
-                        .cloned(),
-                );
+                let before = self.model.clone();
                 self.model.jobs.retain(|it| {
-                    pending.contains(&it.spec.part_of) || it.died.is_none_or(|at| at > cutoff)
+                    before.is_pending(&it.spec.part_of) || it.died.is_none_or(|at| at > cutoff)
                 });
             }
             (4..8, Some(job)) if state == Dead => {
@@ -260,9 +256,16 @@ impl Episode {
 
     fn purge(&mut self, states: &[JobState]) {
         self.world.purge(states);
-        self.model
+        let jobs = self
+            .model
             .jobs
-            .retain(|it| !states.contains(&self.states[&it.id]));
+            .extract_if(.., |it| states.contains(&self.states[&it.id]));
+        let sets: Vec<_> = jobs.map(|it| it.spec.part_of).collect();
+        for set in sets {
+            if self.model.is_pending(&set) {
+                self.model.broken_sets.insert(set);
+            }
+        }
         if states.contains(&Available) && states.contains(&Blocked) {
             self.model.open_sets.clear();
         }
@@ -410,6 +413,7 @@ impl Episode {
 
 /// Applies a step up to its claim. Returns `None` if the step is refused.
 fn predict(mut model: Model, step: &QueueStep) -> Option<Model> {
+    model.broken_sets = model.sets_that_stay_broken();
     let (mut sets, mut pushes) = (model.unfinished_sets(), vec![(step, String::new())]);
     for finish in step.finish.iter().filter(|it| it.action() != Action::Start) {
         model.job(&finish.id).claim = None;
@@ -437,36 +441,37 @@ fn predict(mut model: Model, step: &QueueStep) -> Option<Model> {
             }
         }
     }
-    for (step, tenant) in pushes {
+    for (index, (step, tenant)) in pushes.into_iter().enumerate() {
         let mut jobs = step.push.clone();
         for job in jobs.iter_mut().filter(|it| it.tenant.is_empty()) {
             job.tenant.clone_from(&tenant);
         }
-        for (new, job) in new_ids(step, &jobs).into_iter().zip(jobs) {
+        for (new, job) in new_ids(step, &jobs, index > 0).into_iter().zip(jobs) {
             model.push(new.id, job, &sets)?;
             sets.extend(model.unfinished_sets());
         }
     }
-    model.release_waiters();
+    model.release_waiters(step.now);
     Some(model)
 }
 
 /// Returns the IDs that the jobs of a push get unless they are duplicates.
-fn new_ids(step: &QueueStep, jobs: &[QueuePush]) -> Vec<pb::PushJobResponse> {
+fn new_ids(step: &QueueStep, jobs: &[QueuePush], is_follow_up: bool) -> Vec<pb::PushJobResponse> {
     let jobs = jobs.iter().map(|job| {
-        let relations = Relations {
-            tenant: Some(job.tenant.clone()),
-            part_of: Some(job.part_of.clone()),
-            after: Some(job.after.clone()),
-            ..Relations::default()
-        };
-        (job.priority as u16, relations.tags())
+        (
+            job.priority as u16,
+            Tags {
+                is_follow_up,
+                ..tags(job)
+            },
+        )
     });
     pushed(
         jobs,
         &QueueStepResult {
             now: step.now,
             seed: step.seed,
+            has_key_tags: true,
             ..QueueStepResult::default()
         },
     )
@@ -531,6 +536,7 @@ fn a_queue_with_tenants_and_sets_follows_the_model_and_drains_without_a_trace() 
         covered.append(&mut episode.model.covered);
     }
     let expected = [
+        "breakage",
         "parking",
         "refusal",
         "release",

@@ -34,6 +34,8 @@ pub struct Model {
     pub jobs: Vec<Job>,
     pub policy: Policy,
     pub open_sets: BTreeSet<String>,
+    /// The sets of which a purge has deleted parts.
+    pub broken_sets: BTreeSet<String>,
     /// The tenants that were served at a priority while another could have been.
     pub overtakers: BTreeMap<(u32, String), BTreeSet<String>>,
     pub covered: BTreeSet<&'static str>,
@@ -80,6 +82,12 @@ impl Model {
             .collect()
     }
 
+    /// Whether a job waits for the set, or may yet be pushed to do so.
+    pub fn is_pending(&self, set: &str) -> bool {
+        let mut waiting = self.jobs.iter().filter(|it| it.awaits_set);
+        !set.is_empty() && (self.open_sets.contains(set) || waiting.any(|it| it.spec.after == set))
+    }
+
     pub fn has_slot(&self, tenant: &str) -> bool {
         let claimed = || self.live().filter(|job| job.claim.is_some());
         let own = claimed().filter(|job| !tenant.is_empty() && job.spec.tenant == tenant);
@@ -90,7 +98,7 @@ impl Model {
     }
 
     pub fn is_exhausted(&self, job: &Job) -> bool {
-        self.policy.attempts.is_some_and(|max| job.attempt >= max)
+        job.attempt >= self.policy.attempts.unwrap_or(25)
     }
 
     pub fn state(&self, job: &Job, now: u64) -> JobState {
@@ -171,14 +179,29 @@ impl Model {
         });
     }
 
-    pub fn release_waiters(&mut self) {
-        let unfinished = self.unfinished_sets();
-        for job in &mut self.jobs {
-            if job.awaits_set && !unfinished.contains(&job.spec.after) {
+    pub fn release_waiters(&mut self, now: u64) {
+        let before = self.clone();
+        for job in self.jobs.iter_mut().filter(|it| it.awaits_set) {
+            let mut parts = before
+                .jobs
+                .iter()
+                .filter(|it| it.spec.part_of == job.spec.after);
+            if before.broken_sets.contains(&job.spec.after) {
+                (job.awaits_set, job.died) = (false, Some(now));
+                self.covered.insert("breakage");
+            } else if parts.all(|it| it.died.is_some() && job.spec.allows_dead_parts) {
                 job.awaits_set = false;
                 self.covered.insert("release");
             }
         }
+        self.broken_sets = before.sets_that_stay_broken();
+    }
+
+    /// A set whose parts have all ended, and that no job may wait for, begins anew.
+    pub fn sets_that_stay_broken(&self) -> BTreeSet<String> {
+        let lasts =
+            |set: &&String| self.is_pending(set) || self.live().any(|it| it.spec.part_of == **set);
+        self.broken_sets.iter().filter(lasts).cloned().collect()
     }
 
     pub fn dead_letter(&mut self, job: &Job, now: u64) {
