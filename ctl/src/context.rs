@@ -42,19 +42,6 @@ impl Context {
         &self,
         call: impl AsyncFnOnce(&mut BatonClient<Raw>) -> Result<Response<T>, Status>,
     ) -> Result<Option<T>, Failure> {
-        self.administer_bulk(async |baton| {
-            let response = tokio::time::timeout(self.flags.command_timeout, call(baton)).await;
-            response.unwrap_or_else(|_| Err(Status::unavailable("request timed out")))
-        })
-        .await
-    }
-
-    /// Like [`administer`](Self::administer), without a timeout, for actions whose duration grows with the number of jobs.
-    /// Keepalive pings still detect a hung member.
-    pub async fn administer_bulk<T>(
-        &self,
-        call: impl AsyncFnOnce(&mut BatonClient<Raw>) -> Result<Response<T>, Status>,
-    ) -> Result<Option<T>, Failure> {
         // A raw connection does not fail over, so a read selects a member with quorum first.
         if let Err(failure) = self.client.member_list(true).await.map_err(Failure::from)
             && (failure.is_transient || failure.code == BAD_CONNECTION)
@@ -65,7 +52,9 @@ impl Context {
             return Ok(None);
         }
         let mut baton = BatonClient::new(self.client.raw().await?);
-        match waiting("waiting for the server", call(&mut baton)).await {
+        let call = tokio::time::timeout(self.flags.command_timeout, call(&mut baton));
+        let response = waiting("waiting for the server", call).await;
+        match response.unwrap_or_else(|_| Err(Status::unavailable("request timed out"))) {
             Ok(response) => Ok(Some(response.into_inner())),
             Err(status) => match status.code() {
                 Code::InvalidArgument => Ok(None),

@@ -132,7 +132,7 @@ pub enum User {
     Passwd {
         #[arg(hide = true)]
         arguments: Vec<OsString>,
-        /// Prompt for the password on the terminal; with =false, read it from standard input, as one line
+        /// Prompt for the password on the terminal; with =false, read it from standard input
         #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", default_value = "true", value_parser = go::parse_bool, action = clap::ArgAction::Set)]
         interactive: bool,
     },
@@ -156,7 +156,7 @@ pub enum User {
 pub struct UserAdd {
     #[arg(hide = true)]
     arguments: Vec<OsString>,
-    /// Prompt for the password on the terminal; with =false, read it from standard input, as one line
+    /// Prompt for the password on the terminal; with =false, read it from standard input
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", default_value = "true", value_parser = go::parse_bool, action = clap::ArgAction::Set)]
     interactive: bool,
     /// Password of the new user

@@ -101,7 +101,8 @@ pub(super) struct Keeper<C> {
     health: HealthReporter,
     /// Callers to notify once the key is written.
     waiting: Vec<Reply>,
-    alarm: Alarm,
+    /// Created by the task, because an alarm belongs to the runtime that creates it.
+    alarm: Option<Alarm>,
     backoff: Backoff,
     /// Slows down the repairs of a key that another client keeps deleting.
     repair_backoff: Backoff,
@@ -137,7 +138,7 @@ impl<C: Content> Keeper<C> {
             is_reported: false,
             health: baton.health_reporter(),
             waiting: Vec::new(),
-            alarm: Alarm::new(),
+            alarm: None,
             backoff: Backoff::new(),
             repair_backoff: Backoff::new(),
         };
@@ -311,10 +312,11 @@ impl<C: Content> Keeper<C> {
                 }
                 self.backoff = Backoff::new();
                 self.health.clear();
+                let alarm = self.alarm.get_or_insert_with(Alarm::new);
                 let next = tokio::select! {
                     biased;
                     next = watcher.next() => next,
-                    () = self.alarm.at(due), if self.lease.is_some() => return Ok(()),
+                    () = alarm.at(due), if self.lease.is_some() => return Ok(()),
                 };
                 next.map(|notification| self.apply(&notification))
             }
