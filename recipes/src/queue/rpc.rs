@@ -4,7 +4,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use baton_client::{Code, Error as ClientError, Outcome, Reason, Refusal, RequestId, v1};
+use baton_client::{Error as ClientError, Outcome, Reason, Refusal, RequestId, v1};
 
 use super::handle::{Phase, SessionQueue};
 use crate::retry::{Backoff, is_transient};
@@ -43,7 +43,7 @@ impl Call {
 
 /// Whether a call was refused because the job is not claimed with its fencing token.
 pub(super) fn is_stale(refusal: &Refusal) -> bool {
-    refusal.code == Code::FailedPrecondition
+    refusal.has_reason(Reason::NotHeld)
 }
 
 /// Whether a push was refused because its queue is at its capacity.

@@ -26,7 +26,9 @@ async fn mail(server: &Server) -> Queue {
 
 /// Opens the queue with a new session of `client`.
 async fn mail_through(client: &Client) -> Queue {
-    open(Baton::builder(client)).await.queue("mail").unwrap()
+    // A replaced session would change the order of the waiting workers.
+    let builder = Baton::builder(client).ttl(Duration::from_secs(3600));
+    open(builder).await.queue("mail").unwrap()
 }
 
 fn popping(queue: &Queue) -> JoinHandle<Result<Job, Error>> {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use baton_client::pb::RequestOp;
-use baton_client::{Outcome, Refusal};
+use baton_client::{Outcome, Reason, Refusal};
 
 use super::handler::{ActiveJob, Settled, Verdict};
 use crate::queue::Job;
@@ -79,7 +79,8 @@ async fn ack(
             // The refusal may concern the claim, or another job of the batch.
             Err(error) if is_refused(&error) && claiming.is_some() => {
                 claiming = None;
-                no_space = Some(error).filter(|it| is_refusal(it, Refusal::is_no_space));
+                let is_full = |it: &Refusal| it.has_reason(Reason::QuotaExceeded);
+                no_space = Some(error).filter(|it| is_refusal(it, is_full));
             }
             // The server postpones a job whose acknowledgement does not fit into the store.
             Err(stale @ Error::Stale { .. }) => return Err(no_space.unwrap_or(stale)),
