@@ -45,18 +45,6 @@ on_both! {
         assert!(<[Error; 4]>::from(errors.clone()).iter().all(is_unavailable), "{errors:?}");
     }
 
-    async fn a_revival_counts_its_job_when_the_response_is_lost(server: Server) {
-        let queue = server.handle().await.queue("q").unwrap();
-        queue.push("job").await.unwrap();
-        let job = queue.pop().await.unwrap();
-        let id = job.id().clone();
-        job.bury("failed").await.unwrap();
-        let (proxy, baton) = server.proxied_handle(Duration::from_secs(600)).await;
-        let queue = baton.queue("q").unwrap();
-        proxy.once(Action::DropResponse, |path, message| path.ends_with("/ReviveJobs") || deletes(path, message, ""));
-        assert_eq!(queue.revive([&id]).await.unwrap(), 1);
-    }
-
     async fn a_lost_session_releases_each_hold_when_its_work_has_stopped(server: Server) {
         let (proxy, baton, _) = server.handle_for_outage(Duration::ZERO).await;
         let running = baton.mutex("running").lock().await.unwrap();
@@ -131,4 +119,18 @@ async fn a_restored_copy_of_its_own_hold_does_not_refuse_a_client() {
     guard.lost().await;
     drop(guard);
     assert!(mutex.try_lock().await.unwrap().is_some());
+}
+
+#[test]
+fn a_revival_counts_its_job_when_the_response_is_lost() {
+    crate::server_pool::run_test(baton(), async |server| {
+        let (proxy, baton) = server.proxied_handle(Duration::from_secs(600)).await;
+        let queue = baton.queue("q").unwrap();
+        let id = queue.push("job").await.unwrap();
+        queue.pop().await.unwrap().bury("failed").await.unwrap();
+        proxy.once(Action::DropResponse, |path, _| {
+            path.ends_with("/ReviveJobs")
+        });
+        assert_eq!(queue.revive([&id]).await.unwrap(), 1);
+    });
 }

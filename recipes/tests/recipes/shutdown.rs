@@ -90,9 +90,8 @@ on_both! {
         let _shutdown = begin(&server, &baton).await;
         assert_steps_down(&leadership).await;
         assert!(!task.is_finished());
-        assert_lost(leadership.resign().await, LossReason::Closed);
-        task.await.unwrap().unwrap_err();
-        server.wait_for_count("e/", 0).await;
+        leadership.resign().await.unwrap();
+        assert_lost(task.await.unwrap(), LossReason::Released);
     }
 
     async fn at_the_timeout_a_block_is_stopped_and_a_guard_keeps_its_key(server: Server) {
