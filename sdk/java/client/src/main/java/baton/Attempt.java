@@ -18,8 +18,8 @@ final class Attempt {
     /** Timeout of the check for an extended time limit, and the least time left that counts as an extension. */
     private static final long EXTENSION_TIMEOUT = Clock.millis(1000);
 
-    /** Time that a handler has to return after its time limit or the cancellation of its job. */
-    private static final long HUNG_AFTER = Clock.millis(2000);
+    /** Time that a handler has to return after its time limit or the cancellation of its job. Tests shorten it. */
+    private static volatile long hungAfter = Clock.millis(2000);
 
     final Job job;
     /** Completes when the outcome has been reported. A handler that is past its time limit may still run. */
@@ -46,7 +46,7 @@ final class Attempt {
         this.handler = handler;
         context = job.state.context;
         outcome = new JobOutcome(worker, job);
-        job.revoked.thenRun(() -> context.threads.schedule(HUNG_AFTER, this::checkForHang));
+        job.revoked.thenRun(() -> context.threads.schedule(hungAfter, this::checkForHang));
     }
 
     /** Runs the job in the calling thread. */

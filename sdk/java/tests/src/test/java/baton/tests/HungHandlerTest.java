@@ -15,6 +15,7 @@ import baton.NewJob;
 import baton.Worker;
 import baton.junit.BatonExtension;
 import baton.junit.BatonServer;
+import java.lang.reflect.Field;
 import java.time.Duration;
 import java.util.Collections;
 import java.util.List;
@@ -22,6 +23,8 @@ import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.LinkedBlockingQueue;
+import org.junit.jupiter.api.AfterAll;
+import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 
@@ -30,8 +33,24 @@ class HungHandlerTest {
     private static final NewJob HANG =
             NewJob.of("hang").timeLimit(Duration.ofMillis(500)).attempts(1);
 
+    private static Field hungAfter;
+    private static long original;
+
     private final BlockingQueue<String> started = new LinkedBlockingQueue<>();
     private final CompletableFuture<Void> resume = new CompletableFuture<>();
+
+    @BeforeAll
+    static void shortenTheWait() throws ReflectiveOperationException {
+        hungAfter = Class.forName("baton.Attempt").getDeclaredField("hungAfter");
+        hungAfter.setAccessible(true);
+        original = hungAfter.getLong(null);
+        hungAfter.setLong(null, Duration.ofMillis(50).toNanos());
+    }
+
+    @AfterAll
+    static void restoreTheWait() throws IllegalAccessException {
+        hungAfter.setLong(null, original);
+    }
 
     /** Ignores interrupts in each job with the payload "hang". */
     private void handle(Job job) {
