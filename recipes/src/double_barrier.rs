@@ -302,7 +302,7 @@ impl DoubleBarrier {
                     key.entered = Some(state.generation_revision);
                     let shutdown = &session.shutdown;
                     return Ok(Inside {
-                        _in_use: shutdown.register_guard(self.name.as_str().into(), None),
+                        _in_use: shutdown.register_guard(self.name.as_str().into()),
                         period: session.period(),
                         key,
                         generation: state.generation,

@@ -270,7 +270,6 @@ impl Grant {
     pub(crate) fn begin_work(&self) -> Result<Running, Error> {
         let work = Work {
             name: self.inner.names[0].clone(),
-            token: Some(self.token()),
             grace: Duration::ZERO,
             is_guard: false,
         };

@@ -105,9 +105,7 @@ impl Serving<'_> {
         commands: mpsc::UnboundedReceiver<Command>,
     ) {
         let (shared, token) = (self.shared, self.token);
-        let in_use = shared
-            .shutdown
-            .register_guard(self.names[0].clone(), Some(token));
+        let in_use = shared.shutdown.register_guard(self.names[0].clone());
         self.observe();
         let end = self
             .serve(&mut waiter, progress, &mut reservation, reply, commands)

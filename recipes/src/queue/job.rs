@@ -72,7 +72,7 @@ impl Job {
                 .inner
                 .session()
                 .shutdown
-                .register_guard(queue.name().into(), None)
+                .register_guard(queue.name().into())
         };
         let job = Self {
             _in_use: queue.worker.is_none().then(register).flatten(),

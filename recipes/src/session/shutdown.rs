@@ -7,7 +7,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::id::SessionId;
-use crate::{Error, LossReason, Name, Token};
+use crate::{Error, LossReason, Name};
 
 /// Maximum time for which the end of a session is delayed by its cleanups.
 pub(super) const CLEANUP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -33,7 +33,6 @@ struct State {
 /// A block, a leader callback, a shard handler, one task of a job worker, or the use of a guard.
 pub(crate) struct Work {
     pub(crate) name: Name,
-    pub(crate) token: Option<Token>,
     /// Lower bound for the close timeout.
     pub(crate) grace: Duration,
     pub(crate) is_guard: bool,
@@ -70,11 +69,10 @@ impl Shutdown {
     }
 
     /// Registers the use of a guard that the caller already has.
-    pub(crate) fn register_guard(&self, name: Name, token: Option<Token>) -> Option<Running> {
+    pub(crate) fn register_guard(&self, name: Name) -> Option<Running> {
         self.register(
             Work {
                 name,
-                token,
                 grace: Duration::ZERO,
                 is_guard: true,
             },

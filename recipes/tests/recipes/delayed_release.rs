@@ -1,9 +1,10 @@
 //! The calls that clones of a grant delay, and the limits of that delay.
 
+use std::future::pending;
 use std::time::Duration;
 
 use baton_recipes::{Baton, LossReason};
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 
 use crate::support::{Server, on_both, open, session_of, spawn_waiter};
 
@@ -64,6 +65,27 @@ on_both! {
         };
         let (handed_over, ()) = tokio::join!(leader.hand_over(to), stop);
         assert_eq!(next.await.unwrap().unwrap().token().revision(), handed_over.unwrap());
+    }
+
+    async fn a_callback_hands_over_after_its_tasks_have_stopped(server: Server) {
+        let (baton, successor) = (server.long_handle().await, server.long_handle().await);
+        let (election, to) = (baton.election("e"), session_of(&successor).await.id());
+        let (elected, mut terms) = mpsc::unbounded_channel();
+        let candidate = election.run("", async |leader| {
+            leader.spawn(pending::<()>());
+            elected.send(())?;
+            server.wait_for_count(CANDIDATES, 1).await;
+            leader.hand_over(to).await?;
+            pending().await
+        });
+        let next = async {
+            terms.recv().await;
+            successor.election("e").campaign("").priority(1).await
+        };
+        tokio::select! {
+            result = candidate => panic!("{result:?}"),
+            next = next => drop(next.unwrap()),
+        }
     }
 
     async fn a_maximum_hold_time_releases_a_hold_that_is_in_use(server: Server) {

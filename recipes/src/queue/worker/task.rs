@@ -53,7 +53,6 @@ impl Tasks {
     fn register(&self, is_nested: bool) -> Result<Running, Error> {
         let work = Work {
             name: self.queue.name().into(),
-            token: None,
             grace: self.grace.saturating_add(RELEASE_TIME),
             is_guard: false,
         };
