@@ -117,8 +117,8 @@ impl Queue {
         name_queue(error, self.baton.client(), self.name())
     }
 
-    /// Sets the maximum number of attempts, after which a job is dead-lettered. The default is that of the
-    /// queue's [policy](crate::QueuePolicy::attempts).
+    /// Sets the maximum number of attempts, after which a job is dead-lettered. The default is that
+    /// of the queue's [policy](crate::QueuePolicy::attempts).
     ///
     /// An attempt counts if it [fails](crate::Job::fail), or if its worker dies, loses its session or exceeds the
     /// [time limit](Self::time_limit). Releasing a job does not count.
@@ -150,8 +150,9 @@ impl Queue {
         self
     }
 
-    /// Rejects a push with [`Error::Full`] if the queue would exceed this many directly pushed jobs, claimed ones included.
-    /// A lower capacity in the queue's policy still applies. On etcd the check is not atomic, so concurrent pushes can exceed the capacity.
+    /// Rejects a push with [`Error::Full`] if the queue would exceed this many directly pushed
+    /// jobs, claimed ones included. A lower capacity in the queue's policy still applies. On etcd
+    /// the check is not atomic, so concurrent pushes can exceed the capacity.
     #[must_use]
     pub fn capacity(mut self, most: u64) -> Self {
         Arc::make_mut(&mut self.overrides).capacity = Some(most);

@@ -84,8 +84,9 @@ impl NewJob {
         self
     }
 
-    /// Sets the deduplication key. The job is not pushed while the queue has another job with this key,
-    /// nor for the policy's [`unique_for`](crate::QueuePolicy::unique_for) after its acknowledgement.
+    /// Sets the deduplication key. The job is not pushed while the queue has another job with this
+    /// key, nor for the policy's [`unique_for`](crate::QueuePolicy::unique_for) after its
+    /// acknowledgement.
     pub fn key(mut self, key: impl Into<String>) -> Self {
         self.0.metadata.key = Some(key.into());
         self

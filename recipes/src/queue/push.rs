@@ -47,9 +47,9 @@ impl Queue {
     /// with distinct [groups](NewJob::group) and deduplication keys.
     ///
     /// # Errors
-    /// The same as [`push`](Self::push). No job is pushed if one is invalid or if they do not all fit the capacity
-    /// and the job quota.
-    /// [`Error::PartlyPushed`], which lists the pushed jobs, if a batch other than the first fails.
+    /// The same as [`push`](Self::push). No job is pushed if one is invalid or if they do not all
+    /// fit the capacity and the job quota. [`Error::PartlyPushed`], which lists the pushed jobs, if
+    /// a batch other than the first fails.
     pub async fn push_all<J: Into<NewJob>>(
         &self,
         jobs: impl IntoIterator<Item = J>,

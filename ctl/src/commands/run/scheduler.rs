@@ -50,6 +50,7 @@ pub struct Claimed {
 }
 
 /// Returns the time since the Unix epoch.
+#[allow(clippy::disallowed_methods, reason = "batonctl is never simulated")]
 pub fn now() -> Duration {
     SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default()
 }

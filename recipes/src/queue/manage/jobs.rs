@@ -115,8 +115,8 @@ pub struct JobInfo {
     pub part_of: Option<String>,
     /// The set that the job runs [after](crate::NewJob::after).
     pub after: Option<String>,
-    /// The parts of the set in `after`: their current state while the job waits, and afterwards their state
-    /// at the end of the wait.
+    /// The parts of the set in `after`: their current state while the job waits, and afterwards
+    /// their state at the end of the wait.
     pub batch: Option<BatchOutcome>,
     /// Whether the job is dead, and a newer job with its key has been pushed. Such a job is revived
     /// only by [`Queue::force_revive`].

@@ -219,9 +219,9 @@ impl Worker {
     ///
     /// # Errors
     /// [`Error::Invalid`] if the concurrency or a weight is 0, or a queue is repeated or has
-    /// another handle. [`Error::Config`] if the signal handlers cannot be installed. After a shutdown:
-    /// [`Error::HungHandlers`] if more handlers are [abandoned](Self::stop_timeout) than 32 and
-    /// than the concurrency, and the permanent errors of [`Queue::pop`].
+    /// another handle. [`Error::Config`] if the signal handlers cannot be installed. After a
+    /// shutdown: [`Error::HungHandlers`] if more handlers are [abandoned](Self::stop_timeout) than
+    /// 32 and than the concurrency, and the permanent errors of [`Queue::pop`].
     pub async fn work<H, T>(self, handler: H) -> Result<(), Error>
     where
         H: AsyncFn(ActiveJob) -> anyhow::Result<T> + JobHandler<T>,
