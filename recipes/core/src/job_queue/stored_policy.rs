@@ -123,6 +123,15 @@ struct Uniqueness {
     unique_for_ms: Option<u64>,
 }
 
+/// Marks a policy that was stored under the current default for the maximum backoff.
+#[derive(Deserialize)]
+struct Defaults {
+    defaults: u32,
+}
+
+/// The feature level that introduced the current defaults.
+const DEFAULTS_LEVEL: u32 = 22;
+
 /// The default of the rules before feature level 22, which do not call [`Policy::with_defaults`].
 const EARLIER_BACKOFF_MAX_MS: u64 = 600_000;
 
@@ -189,7 +198,26 @@ impl Policy {
 
     /// Returns the stored form.
     pub fn encode(&self) -> Bytes {
-        serde_json::to_vec(self).unwrap_or_default().into()
+        #[derive(Serialize)]
+        struct Stored<'a> {
+            #[serde(flatten)]
+            policy: &'a Policy,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            defaults: Option<u32>,
+        }
+        let stored = Stored {
+            policy: self,
+            defaults: self.earlier_backoff_max_ms().map(|_| DEFAULTS_LEVEL),
+        };
+        serde_json::to_vec(&stored).unwrap_or_default().into()
+    }
+
+    /// Returns the earlier default for the maximum backoff, if this policy's own attempts reach it.
+    fn earlier_backoff_max_ms(&self) -> Option<u64> {
+        let first = self.backoff_ms.unwrap_or(DEFAULT_BACKOFF_MS);
+        let last = first.saturating_mul(1 << self.attempts?.saturating_sub(2).min(30));
+        let max = EARLIER_BACKOFF_MAX_MS.max(first);
+        (self.backoff_max_ms.is_none() && last > max).then_some(max)
     }
 
     /// Parses the stored form. An invalid policy counts as empty, so that jobs are still delivered.
@@ -200,7 +228,13 @@ impl Policy {
         let whole = policy.with(serde_json::from_slice(value).unwrap_or_default());
         let tenants = serde_json::from_slice::<Tenants>(value).ok();
         let uniqueness = serde_json::from_slice::<Uniqueness>(value).ok();
+        // The retries of a policy that an earlier release has stored keep their timing.
+        let is_earlier = |_: &u64| {
+            !serde_json::from_slice::<Defaults>(value).is_ok_and(|it| it.defaults >= DEFAULTS_LEVEL)
+        };
+        let earlier_max = policy.earlier_backoff_max_ms().filter(is_earlier);
         Self {
+            backoff_max_ms: policy.backoff_max_ms.or(earlier_max),
             unique_for_ms: uniqueness
                 .and_then(|it| it.unique_for_ms)
                 .filter(|it| *it > 0),

@@ -145,6 +145,17 @@ fn a_policy_is_stored_as_json_and_an_invalid_one_counts_as_empty() {
 }
 
 #[test]
+fn only_a_policy_of_an_earlier_release_keeps_the_earlier_maximum_backoff() {
+    let earlier = Policy::decode(br#"{"attempts":100}"#);
+    assert_eq!(earlier.backoff_max_ms, Some(600_000));
+    let current = Policy {
+        backoff_max_ms: None,
+        ..earlier
+    };
+    assert_eq!(Policy::decode(&current.encode()), current);
+}
+
+#[test]
 fn an_update_keeps_unmentioned_fields_and_validates_the_result() {
     let stored = Policy::decode(br#"{"attempts":3,"capacity":9,"backoff_max_ms":50}"#);
     let change = |json: &str| serde_json::from_str::<Policy>(json).unwrap();
