@@ -18,6 +18,7 @@ struct Child {
 impl Child {
     fn start(held: &Grant) -> Self {
         let (grant, (end, ended)) = (held.clone(), mpsc::channel());
+        #[allow(clippy::disallowed_methods, reason = "the work needs a real thread")]
         tokio::task::spawn_blocking(move || {
             let _ = ended.recv();
             drop(grant);
