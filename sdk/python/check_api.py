@@ -34,6 +34,11 @@ def widens_a_literal(breakage: griffe.Breakage) -> bool:
     return set(old[8:-1].split(", ")) <= set(new[8:-1].split(", "))
 
 
+def is_intended(breakage: griffe.Breakage) -> bool:
+    """Returns whether the changelog has an upgrade step for the break. Remove the breaks after a release."""
+    return isinstance(breakage, griffe.ParameterChangedDefaultBreakage) and breakage.new_value.name == "missed"
+
+
 def main() -> int:
     extensions = griffe.load_extensions(IgnoreInitializers)
     old, new = (
@@ -43,7 +48,7 @@ def main() -> int:
     breakages = [
         each
         for each in griffe.find_breaking_changes(old, new)
-        if not (widens_a_literal(each) or drops_only_generic(each))
+        if not (widens_a_literal(each) or drops_only_generic(each) or is_intended(each))
     ]
     for breakage in breakages:
         print(breakage.explain(), file=sys.stderr)
