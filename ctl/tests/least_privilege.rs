@@ -258,7 +258,7 @@ async fn the_library_works_with_named_grants() -> Result<(), Error> {
     let id = baton.session().await?.detach();
     let baton = Baton::builder(baton.client()).resume(id).await?;
 
-    let leadership = baton.election("e/1").campaign_with_priority("v", 1).await?;
+    let leadership = baton.election("e/1").campaign("v").priority(1).await?;
     leadership.proclaim("w").await?;
     baton.election("e/1").successors().await?;
 

@@ -56,7 +56,8 @@ impl Deadline {
             return requests.await;
         };
         let result = timeout_at(at + ALLOWANCE, requests).await;
-        result.unwrap_or_else(|_| Err(unavailable(client, timeout.saturating_add(ALLOWANCE))))
+        result
+            .unwrap_or_else(|_| Err(unavailable(client, timeout.saturating_add(ALLOWANCE)).into()))
     }
 }
 
@@ -67,11 +68,11 @@ pub(crate) async fn within<T>(
     requests: impl Future<Output = Result<T, Error>>,
 ) -> Result<T, Error> {
     let result = timeout(limit, requests).await;
-    result.unwrap_or_else(|_| Err(unavailable(client, limit)))
+    result.unwrap_or_else(|_| Err(unavailable(client, limit).into()))
 }
 
-pub(crate) fn unavailable(client: &Client, waited: Duration) -> Error {
+pub(crate) fn unavailable(client: &Client, waited: Duration) -> ClientError {
     let last = client.endpoint_failures();
     let last = last.unwrap_or_else(|| "no response".to_owned());
-    ClientError::Unavailable { waited, last }.into()
+    ClientError::Unavailable { waited, last }
 }

@@ -49,18 +49,25 @@ pub struct Group {
     ttl: Duration,
 }
 
-impl Group {
-    pub(crate) fn new(baton: &Baton, name: impl Into<String>) -> Result<Self, Error> {
+impl Baton {
+    /// Returns the group with this name, such as `groups/workers`.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the name is empty, ends with a `/`, or is `baton.recipes` or under
+    /// `baton.recipes/`.
+    pub fn group(&self, name: impl Into<String>) -> Result<Group, Error> {
         let name = name.into();
         check_path("group name", &name)?;
-        Ok(Self {
-            baton: baton.clone(),
-            client: client_for(baton.client(), Resource::new(Recipe::Group, &name)),
+        Ok(Group {
+            baton: self.clone(),
+            client: client_for(self.client(), Resource::new(Recipe::Group, &name)),
             name,
             ttl: Duration::from_secs(10),
         })
     }
+}
 
+impl Group {
     /// Sets the lease TTL of members that join through this handle: how long a member stays listed after it crashes or loses its
     /// connection to the cluster. The default is 10 s. The server rounds it up and enforces a minimum.
     #[must_use]

@@ -1,13 +1,8 @@
-//! The recipes of the handle that need no session, or have leases of their own.
-
-use std::time::Duration;
+//! The methods of the handle for barriers, shard groups, configurations and caches.
 
 use serde::de::DeserializeOwned;
 
-use crate::{
-    Barrier, Baton, Cache, ConfigBuilder, CountdownLatch, Error, Group, RateLimiter, Service,
-    ShardGroup,
-};
+use crate::{Barrier, Baton, Cache, ConfigBuilder, Error, ShardGroup};
 
 impl Baton {
     /// Returns the barrier with this name.
@@ -16,51 +11,6 @@ impl Baton {
     /// [`Error::Invalid`] if the name is empty, `baton.recipes`, or under `baton.recipes/`.
     pub fn barrier(&self, name: impl Into<String>) -> Result<Barrier, Error> {
         Ok(Barrier::new(self.client(), name)?)
-    }
-
-    /// Returns the latch with this name, which opens after `count` arrivals. All clients must use
-    /// the same count.
-    ///
-    /// # Errors
-    /// [`Error::Invalid`] if the name is empty or contains a `/`.
-    pub fn countdown_latch(
-        &self,
-        name: impl Into<String>,
-        count: u32,
-    ) -> Result<CountdownLatch, Error> {
-        CountdownLatch::new(self.client(), name, count)
-    }
-
-    /// Returns a limiter that allows `permits` permits in each period `per`. The
-    /// [burst](RateLimiter::burst) size defaults to `permits`. All clients must use the same rate.
-    ///
-    /// # Errors
-    /// [`Error::Invalid`] if the name is empty, `permits` is 0, or `per / permits` is zero.
-    pub fn rate_limiter(
-        &self,
-        name: impl AsRef<str>,
-        permits: u32,
-        per: Duration,
-    ) -> Result<RateLimiter, Error> {
-        RateLimiter::new(self.client(), name, permits, per)
-    }
-
-    /// Returns the service with this name, such as `services/mail`.
-    ///
-    /// # Errors
-    /// [`Error::Invalid`] if the name is empty, ends with a `/`, or is `baton.recipes` or under
-    /// `baton.recipes/`.
-    pub fn service(&self, name: impl Into<String>) -> Result<Service, Error> {
-        Service::new(self, name)
-    }
-
-    /// Returns the group with this name, such as `groups/workers`.
-    ///
-    /// # Errors
-    /// [`Error::Invalid`] if the name is empty, ends with a `/`, or is `baton.recipes` or under
-    /// `baton.recipes/`.
-    pub fn group(&self, name: impl Into<String>) -> Result<Group, Error> {
-        Group::new(self, name)
     }
 
     /// Returns the shard group with this name. Its workers open their own sessions, with this

@@ -4,11 +4,11 @@ use baton_client::{Client, Delete, Get, Txn, Watch, WatchError, pb};
 use baton_recipes_core::latch::{self, Latch, Tally};
 use baton_recipes_core::txn::response::{count, pairs};
 
-use crate::Error;
 use crate::name::check_segment;
 use crate::resource::{Recipe, Resource, client_for};
 use crate::response::revision;
 use crate::retry::{Backoff, is_transient, is_transient_watch, watch_failure};
+use crate::{Baton, Error};
 
 /// A latch that releases all waiters once a given number of participants have arrived. Use it to wait until, for example, ten
 /// subtasks are done or three servers are up.
@@ -24,17 +24,28 @@ pub struct CountdownLatch {
     count: u32,
 }
 
-impl CountdownLatch {
-    pub(crate) fn new(client: &Client, name: impl Into<String>, count: u32) -> Result<Self, Error> {
+impl Baton {
+    /// Returns the latch with this name, which opens after `count` arrivals. All clients must use
+    /// the same count.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the name is empty or contains a `/`.
+    pub fn countdown_latch(
+        &self,
+        name: impl Into<String>,
+        count: u32,
+    ) -> Result<CountdownLatch, Error> {
         let name = name.into();
         check_segment("latch name", &name)?;
-        Ok(Self {
-            client: client_for(client, Resource::new(Recipe::Latch, &name)),
+        Ok(CountdownLatch {
+            client: client_for(self.client(), Resource::new(Recipe::Latch, &name)),
             name,
             count,
         })
     }
+}
 
+impl CountdownLatch {
     /// Returns the name.
     pub fn name(&self) -> &str {
         &self.name

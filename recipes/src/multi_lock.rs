@@ -1,12 +1,11 @@
 //! The multi-lock: several exclusive locks that are acquired atomically and cannot deadlock with other multi-locks.
 
 use std::collections::BTreeSet;
-use std::ops::Deref;
 
 use baton_recipes_core::wait_queue::lock::MULTI_LOCK_MAX;
 
-use crate::hold::{Hold, Kind, resume_method};
-use crate::{Acquire, Baton, Error, Grant, Name};
+use crate::hold::{Hold, Kind, impl_guard};
+use crate::{Acquire, Baton, Error, Name};
 
 /// Several locks that are held together: all of them, or none. Cheap to clone.
 ///
@@ -46,7 +45,7 @@ impl MultiLock {
     /// As [`Mutex::lock`](crate::Mutex::lock), and [`Error::Invalid`] for no names or more than
     /// [`MAX`](Self::MAX).
     pub fn lock(&self) -> Acquire<MultiGuard> {
-        Acquire::all(self.baton.clone(), self.names.clone(), Kind::MultiLock)
+        Acquire::all(&self.baton, self.names.clone(), Kind::MultiLock)
     }
 
     /// Acquires all the locks with a single request if none has a holder or a waiter.
@@ -62,7 +61,7 @@ impl MultiLock {
 }
 
 /// The guard of a multi-lock. Dropping it releases the locks in the background; [`release`](Self::release) also waits for that.
-/// It dereferences to [`Grant`], whose writes require *all* the locks, and which is [lost](Grant::lost) when any one of them is.
+/// It dereferences to [`Grant`](crate::Grant), whose writes require *all* the locks, and which is [lost](crate::Grant::lost) when any one of them is.
 /// The other locks then stay held until the guard is dropped.
 #[derive(Debug)]
 #[must_use = "the locks are released immediately when this is dropped"]
@@ -70,38 +69,4 @@ pub struct MultiGuard {
     hold: Hold,
 }
 
-impl From<Hold> for MultiGuard {
-    fn from(hold: Hold) -> Self {
-        Self { hold }
-    }
-}
-
-impl Deref for MultiGuard {
-    type Target = Grant;
-
-    fn deref(&self) -> &Grant {
-        &self.hold.grant
-    }
-}
-
-impl MultiGuard {
-    resume_method!();
-
-    /// Returns a handle to the hold that can be shared but cannot release it.
-    pub fn grant(&self) -> &Grant {
-        &self.hold.grant
-    }
-
-    /// Releases all the locks in one transaction and returns a revision at which their keys were gone. Retries until the outcome
-    /// is known or the session ends.
-    ///
-    /// A live clone of the grant [delays the release](Grant#work-delays-the-release). The call then
-    /// returns 0 after at most 1 s. Dropping the future doesn't stop the release.
-    ///
-    /// # Errors
-    /// [`Error::Lost`] if the hold had already ended, or if the session is lost or suspended
-    /// before the response arrives. The release then continues in the background.
-    pub async fn release(self) -> Result<i64, Error> {
-        self.hold.release().await
-    }
-}
+impl_guard!(MultiGuard, release);

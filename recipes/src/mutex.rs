@@ -1,6 +1,5 @@
 //! The exclusive lock, and inspection of a lock's holders and waiters.
 
-use std::ops::Deref;
 use std::time::Duration;
 
 use baton_client::mvccpb::KeyValue;
@@ -8,7 +7,7 @@ use baton_client::{Client, Get, Txn};
 use baton_recipes_core::wait_queue::{keys, lock, txn};
 use bytes::Bytes;
 
-use crate::hold::{Hold, Kind, resume_method};
+use crate::hold::{Hold, Kind, impl_guard};
 use crate::labels::is_denied;
 use crate::resource::{Recipe, Resource, client_for};
 use crate::response::revision;
@@ -69,7 +68,7 @@ impl Mutex {
     /// server rejects the request, or no session can be opened.
     /// No key is left behind in any of these cases.
     pub fn lock(&self) -> Acquire<MutexGuard> {
-        Acquire::new(self.baton.clone(), &self.name, Kind::Mutex).max_hold(self.max_hold)
+        Acquire::new(&self.baton, &self.name, Kind::Mutex).max_hold(self.max_hold)
     }
 
     /// Acquires the lock if it has no holder and no waiter, with a single request that never waits
@@ -163,41 +162,7 @@ pub struct MutexGuard {
     hold: Hold,
 }
 
-impl From<Hold> for MutexGuard {
-    fn from(hold: Hold) -> Self {
-        Self { hold }
-    }
-}
-
-impl Deref for MutexGuard {
-    type Target = Grant;
-
-    fn deref(&self) -> &Grant {
-        &self.hold.grant
-    }
-}
-
-impl MutexGuard {
-    resume_method!();
-
-    /// Returns a handle to the hold that can be shared but cannot release it.
-    pub fn grant(&self) -> &Grant {
-        &self.hold.grant
-    }
-
-    /// Releases the lock and returns a revision at which its key was gone. Retries until the outcome is known or the session
-    /// ends.
-    ///
-    /// A live clone of the grant [delays the release](Grant#work-delays-the-release). The call then
-    /// returns 0 after at most 1 s. Dropping the future doesn't stop the release.
-    ///
-    /// # Errors
-    /// [`Error::Lost`] if the hold had already ended, or if the session is lost or suspended
-    /// before the response arrives. The release then continues in the background.
-    pub async fn release(self) -> Result<i64, Error> {
-        self.hold.release().await
-    }
-}
+impl_guard!(MutexGuard, release);
 
 /// A holder or a waiter.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -15,13 +15,13 @@ use tokio::runtime::Handle;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::Error;
 use crate::contention::Contention;
 use crate::deadline::{ALLOWANCE, within};
 use crate::resource::{Recipe, Resource, client_for};
 use crate::retry::{Backoff, is_transient};
 use crate::task::run_detached;
 use crate::wall_clock::now;
+use crate::{Baton, Error};
 
 /// Time that the server gets to respond, however short the caller's timeout is.
 const RESPONSE_TIMEOUT_MIN: Duration = Duration::from_secs(2);
@@ -63,26 +63,33 @@ fn invalid(error: RateError) -> Error {
     Error::Invalid(error.to_string())
 }
 
-impl RateLimiter {
-    pub(crate) fn new(
-        client: &Client,
+impl Baton {
+    /// Returns a limiter that allows `permits` permits in each period `per`. The
+    /// [burst](RateLimiter::burst) size defaults to `permits`. All clients must use the same rate.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the name is empty, `permits` is 0, or `per / permits` is zero.
+    pub fn rate_limiter(
+        &self,
         name: impl AsRef<str>,
         permits: u32,
         per: Duration,
-    ) -> Result<Self, Error> {
+    ) -> Result<RateLimiter, Error> {
         let name = name.as_ref();
         if name.is_empty() {
             return Err(Error::Invalid("rate limiter name must not be empty".into()));
         }
-        Ok(Self {
-            client: client_for(client, Resource::new(Recipe::Rate, name)),
+        Ok(RateLimiter {
+            client: client_for(self.client(), Resource::new(Recipe::Rate, name)),
             name: name.to_owned(),
             key: rate_limiter::key(name),
             rate: Rate::new(permits, per).map_err(invalid)?,
             shared: Arc::default(),
         })
     }
+}
 
+impl RateLimiter {
     /// Sets the burst size: the number of permits that can be acquired at once after an idle period. The minimum is 1.
     #[must_use]
     pub fn burst(mut self, permits: u32) -> Self {

@@ -130,7 +130,7 @@ impl RunOnce {
     }
 
     fn acquire(&self) -> Acquire<MutexGuard> {
-        Acquire::new(self.baton.clone(), &self.lock(), Kind::Once)
+        Acquire::new(&self.baton, &self.lock(), Kind::Once)
     }
 
     /// Runs `work` under the task's lock and stores its result.

@@ -1,14 +1,12 @@
 //! The read-write lock. The rules are in [`baton_recipes_core::wait_queue::lock`].
 
-use std::ops::Deref;
-
 use baton_client::Compare;
 use baton_recipes_core::wait_queue::{keys, txn};
 
-use crate::hold::{Entry, Hold, Kind, resume_method};
+use crate::hold::{Entry, Hold, Kind, impl_guard};
 use crate::mutex::LockInfo;
 use crate::resource::{Recipe, Resource, client_for};
-use crate::{Acquire, Baton, Error, Grant, Name};
+use crate::{Acquire, Baton, Error, Name};
 
 /// A fair read-write lock: one writer, or any number of readers. Cheap to clone.
 ///
@@ -45,7 +43,7 @@ impl RwLock {
     /// # Errors
     /// As [`Mutex::lock`](crate::Mutex::lock).
     pub fn read(&self) -> Acquire<ReadGuard> {
-        Acquire::new(self.baton.clone(), &self.name, Kind::Read)
+        Acquire::new(&self.baton, &self.name, Kind::Read)
     }
 
     /// Acquires the exclusive lock, waiting for all earlier readers and writers.
@@ -55,7 +53,7 @@ impl RwLock {
     /// # Errors
     /// As [`Mutex::lock`](crate::Mutex::lock).
     pub fn write(&self) -> Acquire<WriteGuard> {
-        Acquire::new(self.baton.clone(), &self.name, Kind::Write)
+        Acquire::new(&self.baton, &self.name, Kind::Write)
     }
 
     /// Acquires a shared lock if no writer holds or waits.
@@ -91,7 +89,7 @@ impl RwLock {
 }
 
 /// The guard of a shared lock. Dropping it releases the lock in the background; [`release`](Self::release) also waits for that.
-/// It dereferences to [`Grant`].
+/// It dereferences to [`Grant`](crate::Grant).
 #[derive(Debug)]
 #[must_use = "the lock is released immediately when this is dropped"]
 pub struct ReadGuard {
@@ -99,49 +97,18 @@ pub struct ReadGuard {
 }
 
 /// The guard of an exclusive lock. Dropping it releases the lock in the background; [`release`](Self::release) also waits for
-/// that. It dereferences to [`Grant`].
+/// that. It dereferences to [`Grant`](crate::Grant).
 #[derive(Debug)]
 #[must_use = "the lock is released immediately when this is dropped"]
 pub struct WriteGuard {
     hold: Hold,
 }
 
-impl From<Hold> for ReadGuard {
-    fn from(hold: Hold) -> Self {
-        Self { hold }
-    }
-}
+impl_guard!(ReadGuard, release);
 
-impl From<Hold> for WriteGuard {
-    fn from(hold: Hold) -> Self {
-        Self { hold }
-    }
-}
-
-impl Deref for ReadGuard {
-    type Target = Grant;
-
-    fn deref(&self) -> &Grant {
-        &self.hold.grant
-    }
-}
-
-impl Deref for WriteGuard {
-    type Target = Grant;
-
-    fn deref(&self) -> &Grant {
-        &self.hold.grant
-    }
-}
+impl_guard!(WriteGuard, release);
 
 impl ReadGuard {
-    resume_method!();
-
-    /// Returns a handle to the hold that can be shared but cannot release it.
-    pub fn grant(&self) -> &Grant {
-        &self.hold.grant
-    }
-
     /// Upgrades to the exclusive lock if there is no other reader or waiter, and otherwise returns this guard. The exclusive hold
     /// has a new fencing token.
     ///
@@ -151,7 +118,7 @@ impl ReadGuard {
     /// As [`Mutex::try_lock`](crate::Mutex::try_lock). The lock is released then.
     pub async fn try_upgrade(self) -> Result<Result<WriteGuard, Self>, Error> {
         let name = Name::from(&self.fence().name);
-        let write = Acquire::<WriteGuard>::new(self.session(), &name, Kind::Write);
+        let write = Acquire::<WriteGuard>::new(&self.session().pinned(), &name, Kind::Write);
         // This reader's key must be the only one in the queue.
         let queue = keys::range(name.as_str().as_bytes());
         let compare = txn::if_only(queue, self.token().revision());
@@ -164,32 +131,12 @@ impl ReadGuard {
             None => Ok(Err(self)),
         }
     }
-
-    /// Releases the lock and returns a revision at which its key was gone. Retries until the outcome is known or the session
-    /// ends.
-    ///
-    /// A live clone of the grant [delays the release](Grant#work-delays-the-release). The call then
-    /// returns 0 after at most 1 s. Dropping the future doesn't stop the release.
-    ///
-    /// # Errors
-    /// [`Error::Lost`] if the hold had already ended, or if the session is lost or suspended
-    /// before the response arrives. The release then continues in the background.
-    pub async fn release(self) -> Result<i64, Error> {
-        self.hold.release().await
-    }
 }
 
 impl WriteGuard {
-    resume_method!();
-
-    /// Returns a handle to the hold that can be shared but cannot release it.
-    pub fn grant(&self) -> &Grant {
-        &self.hold.grant
-    }
-
     /// Downgrades to a shared lock atomically: no other writer can acquire in between. Readers that wait ahead of the next writer
-    /// acquire, too. Writes that are [fenced](Grant::put) by the write lock fail from then on.
-    /// A clone of the write grant [delays](Grant#work-delays-the-release) the other readers.
+    /// acquire, too. Writes that are [fenced](crate::Grant::put) by the write lock fail from then on.
+    /// A clone of the write grant [delays](crate::Grant#work-delays-the-release) the other readers.
     ///
     /// Dropping the future early releases the lock.
     ///
@@ -198,18 +145,5 @@ impl WriteGuard {
     pub async fn downgrade(self) -> Result<ReadGuard, Error> {
         let hold = self.hold.release_first().await?;
         Ok(ReadGuard { hold })
-    }
-
-    /// Releases the lock and returns a revision at which its key was gone. Retries until the outcome is known or the session
-    /// ends.
-    ///
-    /// A live clone of the grant [delays the release](Grant#work-delays-the-release). The call then
-    /// returns 0 after at most 1 s. Dropping the future doesn't stop the release.
-    ///
-    /// # Errors
-    /// [`Error::Lost`] if the hold had already ended, or if the session is lost or suspended
-    /// before the response arrives. The release then continues in the background.
-    pub async fn release(self) -> Result<i64, Error> {
-        self.hold.release().await
     }
 }

@@ -47,7 +47,7 @@ pub struct LockEntry {
     pub position: usize,
     /// Whether the entry holds or requests the lock in shared mode.
     pub is_reader: bool,
-    /// Set only for a waiting candidate [with a priority](crate::Election::campaign_with_priority).
+    /// Set only for a waiting candidate [with a priority](crate::Election::priority).
     pub priority: Option<u16>,
 }
 

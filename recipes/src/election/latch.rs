@@ -117,7 +117,7 @@ impl Election {
         let released = self.baton.context().releases.finished(&names, true);
         tokio::select! {
             biased;
-            _ = timeout(self.baton.close_timeout(), released) => {}
+            _ = timeout(self.baton.context().close_timeout(), released) => {}
             _ = session.lost() => {}
         }
     }

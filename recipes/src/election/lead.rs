@@ -11,7 +11,7 @@ use super::{Election, Leadership};
 use crate::hold::Hold;
 use crate::retry::is_caused_by_outage;
 use crate::session::{Enclosing, ok_if_closed};
-use crate::{Error, LossReason};
+use crate::{Error, LossReason, Session};
 
 /// A candidate pauses after a shorter term, so that a failing leader does not flood the Raft log.
 const SHORT_TERM: Duration = Duration::from_secs(1);
@@ -145,7 +145,11 @@ impl<'a> Terms<'a> {
         }
         self.pause_if_short().await;
         let (election, value) = (self.election, &self.value);
-        let campaign = |session| election.campaign_in(&session, value).into_future();
+        let campaign = |session: Session| {
+            let mut election = election.clone();
+            election.baton = session.pinned();
+            election.campaign(value).into_future()
+        };
         let leadership = loop {
             match election.baton.persist(campaign).await {
                 // The candidate's key was deleted, but the session is alive.

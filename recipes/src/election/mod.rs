@@ -5,18 +5,17 @@ mod lead;
 mod observe;
 mod priority;
 
-use std::ops::Deref;
 use std::sync::Weak;
 use std::time::Duration;
 
 use baton_client::Get;
 use futures_util::stream::BoxStream;
 
-use crate::hold::{Hold, Kind, Source, resume_method};
+use crate::hold::{Hold, Kind, impl_guard};
 use crate::mutex::{LockInfo, Waiter};
 use crate::resource::{Recipe, Resource, client_for};
 use crate::response::revision;
-use crate::{Acquire, Baton, Error, Grant, Name, Token};
+use crate::{Acquire, Baton, Error, Name, Token};
 
 pub use latch::LeaderLatch;
 pub use observe::{Leader, LeaderEvent, LeaderObserver};
@@ -77,11 +76,7 @@ impl Election {
     /// [`Error::Invalid`] for an invalid name; [`Error::Client`] if the server rejects the request. No key is left behind in any of
     /// these cases.
     pub fn campaign(&self, value: impl AsRef<[u8]>) -> Acquire<Leadership> {
-        self.campaign_in(&self.baton, value.as_ref())
-    }
-
-    fn campaign_in(&self, baton: impl Source, value: &[u8]) -> Acquire<Leadership> {
-        let campaign = Acquire::new(baton, &self.name, Kind::Election);
+        let campaign = Acquire::new(&self.baton, &self.name, Kind::Election);
         let campaign = campaign.value(value).max_hold(self.max_hold);
         self.priority.into_iter().fold(campaign, Acquire::priority)
     }
@@ -142,7 +137,7 @@ impl Election {
 }
 
 /// The guard of a leadership. Dropping it resigns in the background; [`resign`](Self::resign) also waits for that. It
-/// dereferences to [`Grant`].
+/// dereferences to [`Grant`](crate::Grant).
 #[derive(Debug)]
 #[must_use = "the leader resigns immediately when this is dropped"]
 pub struct Leadership {
@@ -151,32 +146,12 @@ pub struct Leadership {
     shared: Weak<Self>,
 }
 
-impl From<Hold> for Leadership {
-    fn from(hold: Hold) -> Self {
-        let shared = Weak::new();
-        Self { hold, shared }
-    }
-}
-
-impl Deref for Leadership {
-    type Target = Grant;
-
-    fn deref(&self) -> &Grant {
-        &self.hold.grant
-    }
-}
+impl_guard!(Leadership, resign, shared);
 
 impl Leadership {
-    resume_method!();
-
     /// Returns the fencing token of this leadership.
     pub fn term(&self) -> Token {
         self.token()
-    }
-
-    /// Returns a handle to the leadership that can be shared but cannot resign.
-    pub fn grant(&self) -> &Grant {
-        &self.hold.grant
     }
 
     /// Publishes a new value to observers. Returns the revision.
@@ -194,17 +169,5 @@ impl Leadership {
     /// from the end of the queue. To end the campaign instead, return from the callback.
     pub async fn step_down(&self) {
         self.hold.end().await;
-    }
-
-    /// Resigns and returns a revision at which the key was gone. Retries until the outcome is known or the session ends.
-    ///
-    /// A live clone of the grant [delays the release](Grant#work-delays-the-release). The call then
-    /// returns 0 after at most 1 s. Dropping the future doesn't stop the release.
-    ///
-    /// # Errors
-    /// [`Error::Lost`] if the leadership had already ended, or if the session is lost or suspended
-    /// before the response arrives. The release then continues in the background.
-    pub async fn resign(self) -> Result<i64, Error> {
-        self.hold.release().await
     }
 }

@@ -36,7 +36,7 @@ fn get_candidates(election: &str) -> Get {
 }
 
 impl Acquire<Leadership> {
-    /// Campaigns [with a priority](Election::campaign_with_priority). Such a candidate has no
+    /// Campaigns [with a priority](Election::priority). Such a candidate has no
     /// position, so [`on_enqueued`](Self::on_enqueued) is not called.
     pub fn priority(self, priority: u16) -> Self {
         self.by(Arc::new(move |request| {
@@ -52,29 +52,15 @@ impl Acquire<Leadership> {
 }
 
 impl Election {
-    /// Gives every campaign through this handle a [priority](Self::campaign_with_priority).
+    /// Gives every campaign through this handle a priority. Priority 0 goes first and 65535 last, in
+    /// FIFO order within a priority. Candidates without a priority go before all of these.
+    ///
+    /// There is no preemption: a leader stays until it resigns or its session ends. It can
+    /// [hand over](Leadership::hand_over) to any candidate with a priority.
     #[must_use]
     pub fn priority(mut self, priority: u16) -> Self {
         self.priority = Some(priority);
         self
-    }
-
-    /// Joins the election with a priority and waits until this candidate leads. Priority 0 goes first and 65535 last, in FIFO
-    /// order within a priority. Candidates [without a priority](Self::campaign) go before all of these. Observers see `value`.
-    ///
-    /// There is no preemption: a leader stays until it resigns or its session ends. It can [hand over](Leadership::hand_over) to
-    /// any of these candidates.
-    ///
-    /// Cancel safe: dropping the future, for example on a timeout, leaves no key behind.
-    ///
-    /// # Errors
-    /// As [`campaign`](Self::campaign).
-    pub async fn campaign_with_priority(
-        &self,
-        value: impl AsRef<[u8]>,
-        priority: u16,
-    ) -> Result<Leadership, Error> {
-        self.campaign(value).priority(priority).await
     }
 
     /// Returns the candidates with a priority, in the order in which they will lead.
@@ -113,7 +99,7 @@ impl Campaign {
             max_hold,
             ..
         } = &self.request;
-        let acquire = Acquire::<Hold>::new(session, name, Kind::Election);
+        let acquire = Acquire::<Hold>::new(&session.pinned(), name, Kind::Election);
         let acquire = acquire.value(value).max_hold(*max_hold);
         acquire
             .attempt(session.clone(), Entry::If(conditions))
@@ -137,7 +123,8 @@ impl Campaign {
         let kind = Kind::Candidate {
             priority: self.priority,
         };
-        let candidacy = Acquire::<Hold>::new(&self.request.session, &self.request.name, kind);
+        let candidacy =
+            Acquire::<Hold>::new(&self.request.session.pinned(), &self.request.name, kind);
         let mut candidacy = candidacy.value(&self.request.value).await?;
         let fence = candidacy.grant.fence().clone();
         // The candidacy is a position in a queue, which a suspension does not cost.
@@ -245,7 +232,7 @@ impl Campaign {
 }
 
 impl Leadership {
-    /// Hands the leadership over to a candidate [with a priority](Election::campaign_with_priority),
+    /// Hands the leadership over to a candidate [with a priority](Election::priority),
     /// regardless of its rank. There is at most one leader at every revision. Returns the revision
     /// from which the successor leads.
     ///

@@ -58,29 +58,6 @@ pub(crate) struct Request {
     pub(crate) is_try: bool,
 }
 
-/// Where a request gets its session. With a [`Session`], it ends with that session.
-pub(crate) trait Source {
-    fn into_handle(self) -> Baton;
-}
-
-impl Source for Baton {
-    fn into_handle(self) -> Baton {
-        self
-    }
-}
-
-impl Source for &Baton {
-    fn into_handle(self) -> Baton {
-        self.clone()
-    }
-}
-
-impl Source for &Session {
-    fn into_handle(self) -> Baton {
-        self.pinned()
-    }
-}
-
 type Procedure =
     Arc<dyn Fn(Request) -> BoxFuture<'static, Result<Option<Hold>, Error>> + Send + Sync>;
 
@@ -94,14 +71,14 @@ impl<G> std::fmt::Debug for Acquire<G> {
 }
 
 impl<G> Acquire<G> {
-    pub(crate) fn new(baton: impl Source, name: &Name, kind: Kind) -> Self {
+    pub(crate) fn new(baton: &Baton, name: &Name, kind: Kind) -> Self {
         Self::all(baton, vec![name.clone()], kind)
     }
 
     /// Requests all of `names` together. They must be sorted and free of duplicates.
-    pub(crate) fn all(baton: impl Source, names: Vec<Name>, kind: Kind) -> Self {
+    pub(crate) fn all(baton: &Baton, names: Vec<Name>, kind: Kind) -> Self {
         Self {
-            baton: baton.into_handle(),
+            baton: baton.clone(),
             names,
             kind,
             value: Bytes::new(),

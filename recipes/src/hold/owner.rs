@@ -39,27 +39,6 @@ impl std::fmt::Debug for Hold {
     }
 }
 
-/// Defines the `resume` method of a guard with the field `hold`.
-macro_rules! resume_method {
-    () => {
-        /// Waits for the verdict on a [suspension](crate::BatonBuilder::grace). If the cluster
-        /// confirms the hold, the guard is valid again, with the same fencing token and a new
-        /// [loss signal](crate::Grant::lost). Earlier signals, clones of the earlier
-        /// [`Grant`](crate::Grant) and nested holds stay lost. A valid guard returns at once.
-        ///
-        /// Stop the work first. A guard that is neither resumed nor dropped within the grace period
-        /// is released. Cancel safe.
-        ///
-        /// # Errors
-        /// [`Error::Lost`](crate::Error::Lost) if the hold has ended, or the session is shutting
-        /// down.
-        pub async fn resume(&mut self) -> Result<(), crate::Error> {
-            self.hold.resume().await
-        }
-    };
-}
-pub(crate) use resume_method;
-
 impl Hold {
     /// Spawns the attempt's task and waits for its result. Returns `None` if the conditions for joining did not hold.
     pub(super) async fn start(

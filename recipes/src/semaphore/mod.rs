@@ -1,7 +1,6 @@
 //! The counting semaphore. The rules are in [`baton_recipes_core::wait_queue::semaphore`].
 
 use std::collections::BTreeSet;
-use std::ops::Deref;
 use std::time::Duration;
 
 use baton_client::pb::compare::CompareResult;
@@ -12,12 +11,12 @@ use baton_recipes_core::wait_queue::semaphore::{self, client_permits_of, limit_k
 use baton_recipes_core::wait_queue::status::{Status, StatusEntry};
 use tokio::sync::OnceCell;
 
-use crate::hold::{Hold, Kind, limit_of, resume_method};
+use crate::hold::{Hold, Kind, impl_guard, limit_of};
 use crate::labels::Labels;
 use crate::name::check_segment;
 use crate::resource::{Recipe, Resource, client_for};
 use crate::response::{reads, revision};
-use crate::{Acquire, Baton, Error, Grant, Name, SessionId, Token};
+use crate::{Acquire, Baton, Error, Name, SessionId, Token};
 
 /// Initial and maximum backoff window after another holder has claimed its slots first.
 const SLOTS_BACKOFF_MS: (u64, u64) = (16, 4096);
@@ -92,7 +91,7 @@ impl Semaphore {
             wanted: permits,
             limit: self.limit,
         });
-        Acquire::new(self.baton.clone(), &self.directory, kind)
+        Acquire::new(&self.baton, &self.directory, kind)
     }
 
     /// Acquires a permit if one is free and there is no waiter.
@@ -226,7 +225,7 @@ impl PermitInfo {
 }
 
 /// The guard of one or more permits. Dropping it releases them in the background; [`release`](Self::release) also waits for that.
-/// It dereferences to [`Grant`].
+/// It dereferences to [`Grant`](crate::Grant).
 #[derive(Debug)]
 #[must_use = "the permit is released immediately when this is dropped"]
 pub struct Permit {
@@ -234,31 +233,9 @@ pub struct Permit {
     slots: OnceCell<Vec<u32>>,
 }
 
-impl From<Hold> for Permit {
-    fn from(hold: Hold) -> Self {
-        Self {
-            hold,
-            slots: OnceCell::new(),
-        }
-    }
-}
-
-impl Deref for Permit {
-    type Target = Grant;
-
-    fn deref(&self) -> &Grant {
-        &self.hold.grant
-    }
-}
+impl_guard!(Permit, release, slots);
 
 impl Permit {
-    resume_method!();
-
-    /// Returns a handle to the hold that can be shared but cannot release it.
-    pub fn grant(&self) -> &Grant {
-        &self.hold.grant
-    }
-
     /// Returns the number of permits.
     pub fn permits(&self) -> u32 {
         client_permits_of(self.fence().key.as_bytes())
@@ -322,18 +299,5 @@ impl Permit {
             tokio::time::sleep(Duration::from_millis(pause_ms)).await;
             window_ms = (window_ms * 4).min(SLOTS_BACKOFF_MS.1);
         }
-    }
-
-    /// Releases the permits and returns a revision at which the key was gone. Retries until the outcome is known or the session
-    /// ends.
-    ///
-    /// A live clone of the grant [delays the release](Grant#work-delays-the-release). The call then
-    /// returns 0 after at most 1 s. Dropping the future doesn't stop the release.
-    ///
-    /// # Errors
-    /// [`Error::Lost`] if the hold had already ended, or if the session is lost or suspended
-    /// before the response arrives. The release then continues in the background.
-    pub async fn release(self) -> Result<i64, Error> {
-        self.hold.release().await
     }
 }

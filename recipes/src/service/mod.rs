@@ -38,18 +38,25 @@ pub struct Service {
     ttl: Duration,
 }
 
-impl Service {
-    pub(crate) fn new(baton: &Baton, name: impl Into<String>) -> Result<Self, Error> {
+impl Baton {
+    /// Returns the service with this name, such as `services/mail`.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the name is empty, ends with a `/`, or is `baton.recipes` or under
+    /// `baton.recipes/`.
+    pub fn service(&self, name: impl Into<String>) -> Result<Service, Error> {
         let name = name.into();
         check_path("service name", &name)?;
-        Ok(Self {
-            baton: baton.clone(),
-            client: client_for(baton.client(), Resource::new(Recipe::Service, &name)),
+        Ok(Service {
+            baton: self.clone(),
+            client: client_for(self.client(), Resource::new(Recipe::Service, &name)),
             name,
             ttl: Duration::from_secs(10),
         })
     }
+}
 
+impl Service {
     /// Sets the lease TTL of instances registered through this handle: how long an instance stays listed after it crashes or
     /// loses its connection to the cluster. The default is 10 s. The server rounds it up and enforces a minimum.
     #[must_use]

@@ -182,7 +182,8 @@ impl Baton {
         {
             return Ok(());
         }
-        let _ = timeout(self.close_timeout(), self.context().workers.closed()).await;
+        let context = self.context();
+        let _ = timeout(context.close_timeout(), context.workers.closed()).await;
         match shared {
             Some(shared) => shared.shutdown.outcome().await,
             None => Ok(()),
@@ -197,10 +198,6 @@ impl Baton {
 
     pub(crate) fn is_closed(&self) -> bool {
         self.inner.state.borrow().is_closed
-    }
-
-    pub(crate) fn close_timeout(&self) -> Duration {
-        self.context().close_timeout()
     }
 
     /// Makes a shutdown wait, and keep the session open, until the result is dropped.

@@ -74,7 +74,7 @@ impl Baton {
         }
         let (safe, left) = (shared.ttl - shared.margin, session.remaining());
         if matches!(*session.state().borrow(), SessionState::Jeopardy { .. }) && left < safe / 2 {
-            return Err(unavailable(self.client(), safe - left));
+            return Err(unavailable(self.client(), safe - left).into());
         }
         self.context().thread.failures.first().map_or(Ok(()), Err)
     }

@@ -10,12 +10,13 @@ use futures_util::StreamExt;
 use futures_util::future::select;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::oneshot;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::id::SessionId;
 use super::shared::Shared;
 use super::state::{LossReason, SessionState};
 use crate::Error;
+use crate::deadline::unavailable;
 use crate::retry::{BACKOFF_MAX, Backoff, is_transient};
 use crate::telemetry::count_transition;
 use crate::timer::Alarm;
@@ -244,41 +245,24 @@ impl Keeper {
 
     /// Revokes the lease. Until this task ends, the session's holds keep releasing.
     async fn revoke(&self) {
-        let Shared {
-            client,
-            id,
-            shutdown,
-            context,
-            ..
-        } = &*self.shared;
-        let revoked = async {
-            let mut backoff = Backoff::new();
-            loop {
-                match client.revoke(id.0).await {
-                    Err(error) if is_transient(&error) => backoff.pause().await,
-                    Err(error) if !error.refusal().is_some_and(|it| it.is_lease_not_found()) => {
-                        tracing::warn!(session = %id, "cannot revoke the lease: {error}");
-                        return Err(Error::from(error));
-                    }
-                    _ => return Ok(()),
-                }
-            }
-        };
+        let shared = &self.shared;
         let release_caller = async {
-            shutdown.closing().await;
+            shared.shutdown.closing().await;
             sleep(SHUTDOWN_REVOKE_TIMEOUT).await;
-            tracing::warn!(session = %id, "cannot revoke the lease: leaving it to expire");
-            shutdown.finish(Ok(()));
+            tracing::warn!(session = %shared.id, "cannot revoke the lease: leaving it to expire");
+            shared.shutdown.finish(Ok(()));
             pending().await
         };
-        // The next Raft leader extends the lease, so the attempts last as long as the handle.
+        // The attempts last as long as the handle.
         let give_up = async {
-            context.thread.handles.closed().await;
+            shared.context.thread.handles.closed().await;
             sleep(self.expired_at().remaining().max(SHUTDOWN_REVOKE_TIMEOUT)).await;
         };
         tokio::select! {
             biased;
-            result = revoked => shutdown.finish(result),
+            result = revoke_lease(shared.client.clone(), shared.id.0) => {
+                shared.shutdown.finish(result.map_err(Error::from));
+            }
             () = release_caller => {}
             () = give_up => {}
         }
@@ -310,44 +294,30 @@ async fn renew(
     })
 }
 
-/// Like [`revoke_by`], but in an outage the attempts then continue in the background.
+/// Revokes a lease. In an outage, fails at `expired_at`, and continues in the background.
 pub(crate) async fn revoke(
     client: &Client,
     id: i64,
     expired_at: BootInstant,
 ) -> Result<(), baton_client::Error> {
-    let result = revoke_by(client, id, expired_at).await;
-    if result.as_ref().is_err_and(is_transient) {
-        tokio::spawn(revoke_after_outage(client.clone(), id));
+    let limit = expired_at.remaining();
+    match timeout(limit, tokio::spawn(revoke_lease(client.clone(), id))).await {
+        Ok(Ok(result)) => result,
+        _ => Err(unavailable(client, limit)),
     }
-    result
-}
-
-/// Revokes a lease, and returns the last error at `expired_at`.
-async fn revoke_by(
-    client: &Client,
-    id: i64,
-    expired_at: BootInstant,
-) -> Result<(), baton_client::Error> {
-    let mut backoff = Backoff::new();
-    let error = loop {
-        match client.revoke(id).await {
-            Ok(_) => return Ok(()),
-            Err(error) if error.refusal().is_some_and(|it| it.is_lease_not_found()) => {
-                return Ok(());
-            }
-            Err(error) if expired_at.remaining().is_zero() => break error,
-            Err(_) => backoff.pause().await,
-        }
-    };
-    tracing::warn!(session = %SessionId(id), "cannot revoke the lease: {error}");
-    Err(error)
 }
 
 /// Retries until the cluster responds, because the next Raft leader extends the lease.
-async fn revoke_after_outage(client: Client, id: i64) {
+async fn revoke_lease(client: Client, id: i64) -> Result<(), baton_client::Error> {
     let mut backoff = Backoff::new();
-    while client.revoke(id).await.is_err_and(|it| is_transient(&it)) {
-        backoff.pause().await;
+    loop {
+        match client.revoke(id).await {
+            Err(error) if is_transient(&error) => backoff.pause().await,
+            Err(error) if !error.refusal().is_some_and(|it| it.is_lease_not_found()) => {
+                tracing::warn!(session = %SessionId(id), "cannot revoke the lease: {error}");
+                return Err(error);
+            }
+            _ => return Ok(()),
+        }
     }
 }

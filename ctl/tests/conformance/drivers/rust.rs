@@ -129,7 +129,7 @@ impl Driver for Library {
                 let leadership = match (priority, timeout) {
                     (None, None) => election.campaign(value).await?,
                     (None, Some(timeout)) => election.campaign(value).timeout(timeout).await?,
-                    (Some(rank), None) => election.campaign_with_priority(value, rank).await?,
+                    (Some(rank), None) => election.campaign(value).priority(rank).await?,
                     _ => panic!("the library has no timeout for a campaign with a priority"),
                 };
                 run(work, leadership.grant()).await?;

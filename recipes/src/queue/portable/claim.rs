@@ -5,24 +5,25 @@
 //! The other waiters poll slowly in case the head is unresponsive.
 
 use baton_client::simulation::chance;
-use baton_client::{Get, Txn, pb};
-use baton_recipes_core::job_queue::policy::{BATCH_MAX, sleep_until_due, standby_interval};
+use baton_client::{Get, Txn, pb, v1};
+use baton_recipes_core::job_queue::policy::{
+    BATCH_MAX, UNLIMITED_ATTEMPTS, sleep_until_due, standby_interval,
+};
 use baton_recipes_core::job_queue::{Candidate, Claimant, Claimed, Dir, Disposition, Keys};
 use baton_recipes_core::txn::response::{nested, pairs};
 use baton_recipes_core::txn::{if_created, if_modified, over};
 use bytes::Bytes;
 
-use super::finish::Finished;
 use super::scan::{Limits, Scan};
 use crate::dedup::TxnOutcome;
 use crate::hold::Kind;
 use crate::queue::Job;
 use crate::queue::claim::Claim;
-use crate::queue::handle::{SessionQueue, malformed};
+use crate::queue::handle::SessionQueue;
 use crate::retry::{Backoff, is_transient_watch, watch_failure};
 use crate::task::run_detached;
 use crate::wall_clock::now_ms;
-use crate::{Acquire, Error, LossReason, MutexGuard, Name, Token};
+use crate::{Acquire, Error, LossReason, MutexGuard, Name};
 
 /// A request for one job names this many, and falls back to the next whenever one is gone.
 const ALTERNATIVES: usize = 3;
@@ -41,7 +42,7 @@ impl SessionQueue {
         let wait_queue = Name::from(self.inner.keys.line());
         loop {
             let turn: Acquire<MutexGuard> =
-                Acquire::new(&self.inner.session, &wait_queue, Kind::Queue);
+                Acquire::new(&self.inner.session.pinned(), &wait_queue, Kind::Queue);
             let turn = tokio::select! {
                 biased;
                 turn = turn.into_future() => turn?,
@@ -172,35 +173,39 @@ impl SessionQueue {
             true => usize::from(claims.first().is_some_and(Option::is_some)),
             false => claims.iter().flatten().count(),
         });
-        let token = Token::from_revision(revision);
-        let token = token.ok_or_else(|| malformed("a claim has no revision"))?;
         let policy = self.effective(scan.limits.policy);
+        let max_attempts = policy.attempts.filter(|max| *max != UNLIMITED_ATTEMPTS);
         let (mut jobs, mut overdue) = (Vec::new(), Vec::new());
         for (id, claimed) in ids.into_iter().zip(claims) {
             let Some(claimed) = claimed else { continue };
-            let (held, disposition) = (
-                claimed.job.clone(),
-                claimed.overdue(&policy, now_ms(), chance()),
-            );
+            let disposition = claimed.overdue(&policy, now_ms(), chance());
+            let (held, metadata) = (claimed.job.clone(), claimed.job.metadata);
+            let job = v1::Job {
+                fencing_token: revision,
+                attempt: held.attempt,
+                max_attempts: max_attempts.unwrap_or(0),
+                // No server enforces the limit.
+                time_limit_ms: 0,
+                ..metadata.into_proto(id.to_string(), claimed.payload)
+            };
             // An overdue job is a `Job` too, so that an error releases it.
-            let job = Job::new(Claim::portable(self.clone(), id, token, claimed, policy));
+            let job = Job::new(Claim::from_proto(
+                self.clone(),
+                job,
+                policy,
+                Some(held.clone()),
+            )?);
             match disposition {
                 Some(disposition) => overdue.push((job, held, disposition)),
                 None => jobs.push(job),
             }
         }
         for (job, held, disposition) in overdue {
-            let dead = match &disposition {
-                Disposition::Dead(dead) => {
-                    Some((dead.failures, dead.error.clone().unwrap_or_default()))
-                }
-                _ => None,
-            };
-            let finished = inner.finish_one(held, disposition).await?;
-            job.settle();
-            if let (Finished::At(_), Some((attempts, reason))) = (finished, dead) {
-                tracing::warn!(queue = self.name(), job = %job.id(), "job dead-lettered after {attempts} attempts: {reason}");
+            let is_dead = matches!(disposition, Disposition::Dead(_));
+            if inner.finish_one(&held, disposition).await? && is_dead {
+                tracing::warn!(queue = self.name(), job = %job.id(), "job dead-lettered: it has no attempts left");
             }
+            job.settle();
         }
         Ok(jobs)
     }
