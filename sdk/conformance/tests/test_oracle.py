@@ -3,9 +3,19 @@
 import unittest
 from dataclasses import replace
 
+from runner.api import Json
 from runner.workload.claims import Claim, Violation
-from runner.workload.oracle import Job, Start, judge_end, judge_order, judge_relations, judge_start
-from runner.workload.plan import TENANT_CONCURRENCY, Generator, JobPlan, Link, Outcome
+from runner.workload.oracle import (
+    Job,
+    Start,
+    judge_current_features,
+    judge_end,
+    judge_order,
+    judge_relations,
+    judge_slots,
+    judge_start,
+)
+from runner.workload.plan import DEFAULT_ATTEMPTS, TENANT_CONCURRENCY, Generator, JobPlan, Link, Outcome
 from runner.workload.settings import Settings
 
 PAYLOAD = b'{"id": 1234567890123456789}'
@@ -16,7 +26,7 @@ def job(*tokens: int, outcomes: tuple[Outcome, ...] = (Outcome.OK,), link: Link 
     made = Job(JobPlan(1, "q", PAYLOAD, outcomes, text="boom"), link=link, pushed={"job": "a"})
     for index, token in enumerate(tokens):
         outcome = outcomes[min(index, len(outcomes) - 1)]
-        made.starts.append(Start("w", "a", token, index + 1, "boom", PAYLOAD, token, token + 0.5, outcome))
+        made.starts.append(Start("w", "a", token, index + 1, "boom", PAYLOAD, token, token + 0.5, outcome, DEFAULT_ATTEMPTS))
     made.stored = {"state": "COMPLETED", "job": {}, "output": {"text": PAYLOAD.decode()}}
     return made
 
@@ -152,3 +162,140 @@ class Relations(unittest.TestCase):
             replaced = job(1, link=Link.REPLACED_KEY)
             replaced.stored = stored
             self.assertEqual(self.violated(replaced), expected)
+
+
+def dead(*tokens: int) -> Job:
+    made = job(*tokens, outcomes=(Outcome.PERMANENT,))
+    made.stored = {"state": "DEAD", "job": {"last_error": "boom"}}
+    return made
+
+
+def batch(made: Job, *parts: Job, counts: tuple[int, int, int], allows_dead_parts: bool = False) -> Job:
+    """Returns a waiting job whose starts and record have these counts. Without a start, it is still blocked."""
+    made.plan = replace(waiting(made, *parts).plan, allows_dead_parts=allows_dead_parts)
+    outcome = dict(zip(("total", "finished", "dead"), counts, strict=True))
+    for start in made.starts:
+        start.batch = outcome
+    assert made.stored
+    made.stored["job"]["batch"] = {name: str(count) for name, count in outcome.items() if count}
+    if not made.starts:
+        made.stored["state"] = "BLOCKED"
+    return made
+
+
+def unique(*pushes: Json) -> Job:
+    made = job(1)
+    made.plan, made.pushed = replace(made.plan, unique_key="k"), None
+    for push in pushes:
+        made.record_push(push)
+    return made
+
+
+ADDED: Json = {"job": "a"}
+EXISTED: Json = {"job": "a", "existed": True}
+IN_DOUBT: Json = {"error": "OutcomeUnknown"}
+
+
+class CurrentFeatures(unittest.TestCase):
+    def violated(self, made: Job, *, is_strict: bool = False) -> Claim | None:
+        try:
+            if made.starts:
+                judge_start(made, is_strict=is_strict)
+            judge_end(made, is_strict=is_strict)
+            judge_relations([made], is_strict=is_strict)
+            judge_current_features(made)
+        except Violation as violation:
+            return violation.claim
+        return None
+
+    def test_only_current_sdks_get_dead_parts_and_unique_batches(self) -> None:
+        for is_released in (False, True):
+            plans = [plan for burst in Generator(Settings(1, is_released=is_released)).bursts() for plan in burst.jobs]
+            broken = {plan.part_of for plan in plans if plan.part_of and plan.dies}
+            uses = [
+                (it.after in broken and not it.allows_dead_parts, it.allows_dead_parts, it.after and it.unique_key) for it in plans
+            ]
+            self.assertEqual([any(each) for each in zip(*uses, strict=True)], [not is_released] * 3)
+
+    def test_a_start_has_the_limit_of_its_job(self) -> None:
+        for limit, expected in ((DEFAULT_ATTEMPTS, None), (0, Claim.VALUES), (None, Claim.VALUES)):
+            made = job(1)
+            made.starts[0].max_attempts = limit
+            self.assertEqual(self.violated(made), expected)
+
+    def test_the_default_limits_the_attempts(self) -> None:
+        self.assertEqual(self.violated(job(*range(DEFAULT_ATTEMPTS + 1))), Claim.STARTS)
+
+    def test_only_a_hung_handler_frees_its_slot(self) -> None:
+        old = job(1)
+        old.cancelled = 8
+        judge_slots([old, job(10)], 1, frees_hung=True)
+        for running, frees_hung in (([old, job(9)], True), ([job(1), job(10)], True), ([old, job(10)], False)):
+            with self.assertRaisesRegex(Violation, "exceeds the 1 slots"):
+                judge_slots(running, 1, frees_hung=frees_hung)
+
+    def test_a_direct_push_has_room(self) -> None:
+        for result in ({"error": "QueueFull"}, {"error": "Other", "message": 'queue "q" is full'}):
+            refused = Job(job().plan)
+            refused.record_push(result)
+            self.assertEqual(self.violated(refused), Claim.ROOM)
+
+    def test_a_batch_agrees_with_the_history(self) -> None:
+        for counts in ((3, 2, 1), (4, 2, 1), (2, 1, 1), (3, 3, 0), (4, 2, 2)):
+            made = batch(job(4), job(1), job(2), dead(3), counts=counts, allows_dead_parts=True)
+            self.assertEqual(self.violated(made), None if counts == (3, 2, 1) else Claim.BATCH)
+
+    def test_a_part_in_doubt_counts_at_most_once(self) -> None:
+        part = job(2)
+        part.pushed = IN_DOUBT
+        for count, expected in ((1, None), (2, None), (3, Claim.BATCH)):
+            self.assertEqual(self.violated(batch(job(3), job(1), part, counts=(count, count, 0))), expected)
+
+    def test_every_start_has_the_same_batch(self) -> None:
+        for first in (None, {"total": 2, "finished": 2, "dead": 0}):
+            made = batch(job(2, 3), job(1), counts=(1, 1, 0))
+            made.starts[0].batch = first
+            self.assertEqual(self.violated(made), Claim.BATCH)
+
+    def test_only_a_waiting_job_has_a_batch(self) -> None:
+        made = job(1)
+        made.starts[0].batch = {}
+        self.assertEqual(self.violated(made), Claim.BATCH)
+
+    def test_a_dead_part_blocks_exactly_the_jobs_that_do_not_allow_it(self) -> None:
+        for tokens in ((), (2,)):
+            for allows in (False, True):
+                made = batch(job(*tokens), dead(1), counts=(1, 0, 1), allows_dead_parts=allows)
+                self.assertEqual(self.violated(made, is_strict=True), None if allows == bool(tokens) else Claim.FAN_IN)
+
+    def test_a_dead_part_in_doubt_blocks_if_the_batch_counts_it(self) -> None:
+        part = dead(1)
+        part.pushed = IN_DOUBT
+        self.assertEqual(self.violated(batch(job(2), part, counts=(1, 0, 1))), Claim.FAN_IN)
+
+    def test_a_job_without_a_dead_part_does_not_stay_blocked(self) -> None:
+        self.assertEqual(self.violated(batch(job(), job(1), counts=(1, 1, 0))), Claim.FAN_IN)
+
+    def test_a_job_that_allows_dead_parts_waits_for_their_last_attempt(self) -> None:
+        self.assertEqual(self.violated(batch(job(2), dead(1, 3), counts=(1, 0, 1), allows_dead_parts=True)), Claim.FAN_IN)
+
+    def test_only_a_crash_lets_a_dead_parts_handler_outlast_the_wait(self) -> None:
+        part = dead(1)
+        part.starts[0].finished = 3
+        made = batch(job(2), part, counts=(1, 0, 1), allows_dead_parts=True)
+        self.assertEqual((self.violated(made), self.violated(made, is_strict=True)), (None, Claim.FAN_IN))
+
+    def test_a_repeated_push_returns_the_same_job(self) -> None:
+        self.assertIsNone(self.violated(unique(ADDED, IN_DOUBT, EXISTED)))
+        for repeated in (ADDED, {"job": "b"}, {"job": "b", "existed": True}, {"error": "Invalid"}):
+            self.assertEqual(self.violated(unique(ADDED, repeated)), Claim.UNIQUE)
+
+    def test_a_unique_job_does_not_run_under_a_second_id(self) -> None:
+        rerun = unique(ADDED, IN_DOUBT)
+        rerun.starts.append(replace(rerun.starts[0], job_id="b", token=2))
+        self.assertEqual(self.violated(rerun), Claim.UNIQUE)
+
+    def test_only_a_push_in_doubt_adds_a_job_unseen(self) -> None:
+        self.assertIsNone(self.violated(unique(IN_DOUBT, {"error": "Closed"})))
+        self.assertIsNone(self.violated(unique(IN_DOUBT, EXISTED)))
+        self.assertEqual(self.violated(unique({"error": "Closed"}, EXISTED)), Claim.NO_EFFECT)

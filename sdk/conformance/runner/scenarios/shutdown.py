@@ -55,7 +55,9 @@ async def close_waits(t: Trial) -> None:
 async def close_keeps_bare_holds(t: Trial) -> None:
     """close() signals a bare lock or leadership that is never released, returns, and does not hand it over."""
     driver = await t.driver(ttl=MARGIN_TTL, env={"BATON_CLOSE_TIMEOUT": "1s"} if t.language.awaits_work else _PATIENT)
-    leader = await driver.send("acquire", name=t.name("election"), election=True, value="driver", watch=t.language.awaits_work).started()
+    leader = await driver.send(
+        "acquire", name=t.name("election"), election=True, value="driver", watch=t.language.awaits_work
+    ).started()
     holds = (await _hold_bare(t, driver), leader)
     await driver.send("close").ends_with(None)
     await asyncio.sleep(VIGIL)

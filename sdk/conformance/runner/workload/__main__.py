@@ -82,7 +82,7 @@ async def _run_all(options: argparse.Namespace, binaries: Binaries, logs: Path) 
     failures = 0
     for seed in range(options.seed, options.seed + options.runs):
         directory = logs / f"seed-{seed}"
-        if not await _run(options, binaries, Settings(seed, options.faults, options.scale), directory):
+        if not await _run(options, binaries, Settings(seed, options.faults, options.scale, options.released), directory):
             failures += 1
         elif not options.keep_logs:
             shutil.rmtree(directory)

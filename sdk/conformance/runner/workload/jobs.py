@@ -4,7 +4,7 @@ import asyncio
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 
 from ..api import Json
 from ..cluster import DATA_PREFIX
@@ -12,14 +12,16 @@ from ..driver import Command, Work
 from ..waiting import PATIENCE, now
 from .app import IDLE_TICKS, TICK, App, Client
 from .claims import Claim, require
-from .oracle import Job, Start, judge_end, judge_order, judge_relations, judge_start
-from .plan import CAPACITIES, PIPELINE, QUEUES, TENANT_CONCURRENCY, Burst, Generator, Link
+from .oracle import Job, Start, judge_current_features, judge_end, judge_order, judge_relations, judge_slots, judge_start
+from .plan import CAPACITIES, PIPELINE, QUEUES, QUOTA_JOBS, TENANT_CONCURRENCY, Burst, Generator, Link
 from .settings import Faults
 
 _ALL_QUEUES = (*QUEUES, *PIPELINE)
 _POLICY = {"backoff_ms": 20, "backoff_max_ms": 100, "completed_retention_ms": 3_600_000, "tenant_concurrency": TENANT_CONCURRENCY}
 #: Longer than any job, so that a stopping worker lets all handlers finish.
 _GRACE_MS = 120_000
+#: How often a producer tries to complete a burst of unique jobs.
+_PUSH_TRIES = 5
 
 
 def result_key(job: Job) -> str:
@@ -32,7 +34,7 @@ class _Worker:
     command: Command
     queues: list[str]
     slots: int
-    running: int = 0
+    running: list[Job] = field(default_factory=list)
     #: The ticks since the worker last started a job or was full.
     idle_ticks: int = 0
 
@@ -56,7 +58,8 @@ class Jobs:
         self._steps = 0
         for burst in self._bursts:
             for plan in burst.jobs:
-                self._add(Job(plan, link=burst.link))
+                if plan.number not in self.all:
+                    self._add(Job(plan, link=burst.link))
 
     def _add(self, job: Job) -> Job:
         self.all[job.plan.number] = job
@@ -72,6 +75,9 @@ class Jobs:
             capacity = {"capacity": CAPACITIES[queue]} if queue in CAPACITIES else {}
             await self._api.call("/v1/queue/policy", {"queue": queue, "policy": _POLICY | capacity})
             await self._api.call("/v1/queue/pause", {"queue": queue})
+        if not self._settings.is_released:
+            await self._api.call("/v1/queue/policy", {"queue": PIPELINE[0], "policy": {"unique_for_ms": 3_600_000}})
+            await self._api.call("/v1/quota/set", {"queue": PIPELINE[-1], "max_keys": QUOTA_JOBS * self._settings.scale})
 
     def start_workers(self, client: Client) -> None:
         rng = self._settings.random(f"workers of {client.language.name} {len(self._workers)}")
@@ -105,15 +111,27 @@ class Jobs:
 
     async def _produce(self, burst: Burst) -> None:
         await asyncio.sleep(burst.at)
-        await self._app.until("an open client", lambda: self._app.open_clients)
-        await self._push_burst(self._settings.random(f"producer {burst.name}").choice(self._app.open_clients), burst)
+        is_unique = bool(burst.jobs[0].unique_key)
+        rng = self._settings.random(f"producer {burst.name}" + (f" at {burst.at}" if is_unique else ""))
+        for _ in range(_PUSH_TRIES if is_unique else 1):
+            await self._app.until("an open client", lambda: self._app.open_clients)
+            await self._push_burst(rng.choice(self._app.open_clients), burst)
+            if all(self.all[plan.number].is_accepted for plan in burst.jobs):
+                return
+
+    def repeat_unique(self) -> None:
+        """Pushes the unique jobs once more, after `drain` has seen them acknowledged."""
+        bursts = {burst.name: replace(burst, at=0) for burst in self._bursts if burst.jobs[0].unique_key}
+        self._producers += [self._app.spawn(self._produce(burst)) for burst in bursts.values()]
 
     async def _push_burst(self, client: Client, burst: Burst) -> None:
         pushes: list[asyncio.Task[None]] = []
         for plan in burst.jobs:
             if plan.after:
                 await asyncio.wait(pushes)
-                if not any(part.is_accepted for part in self.all[plan.number].parts):
+                accepted = [part.is_accepted for part in self.all[plan.number].parts]
+                # A part that a repetition adds after the release would rightly run the waiting job again.
+                if not (all(accepted) if plan.unique_key else any(accepted)):
                     break
             pushes.append(self._app.spawn(self._push(client, burst, self.all[plan.number]), client))
             # Threads have no order of calls unless each call waits for the previous one.
@@ -128,7 +146,8 @@ class Jobs:
             return
         plan = job.plan
         options: dict[str, object] = {"attempts": plan.attempts} if plan.attempts else {}
-        options |= {name: value for name, value in plan.relations.items() if value}
+        named = {**plan.relations, "key": plan.unique_key, "allow_dead_parts": plan.allows_dead_parts}
+        options |= {name: value for name, value in named.items() if value}
         if burst.link != Link.NOTHING:
             options |= {"group" if burst.link == Link.GROUP else "key": burst.name, "replace": burst.link == Link.REPLACED_KEY}
         command = client.driver.send("push", queue=plan.queue, payload=plan.payload.decode("latin-1"), **options)
@@ -136,9 +155,9 @@ class Jobs:
         try:
             result = await command.done()
         except asyncio.CancelledError:
-            job.pushed = {"error": "OutcomeUnknown"}
+            job.record_push({"error": "OutcomeUnknown"})
             raise
-        job.pushed = result.fields
+        job.record_push(result.fields)
         job.note(result.received, f"the push ends with {result if result.error else result.fields}")
         self._app.judge_result(client, command, *(["OutcomeUnknown"] if client.is_closing else []))
         if plan.cancel_after is not None and job.is_accepted:
@@ -146,7 +165,7 @@ class Jobs:
 
     async def _cancel(self, job: Job, delay: float) -> None:
         await asyncio.sleep(delay)
-        job.is_cancelled = True
+        job.cancelled = now()
         job.note(now(), "the runner cancels it")
         await self._api.call("/v1/queue/cancel", {"queue": job.plan.queue, "ids": [job.job_id]})
 
@@ -157,18 +176,20 @@ class Jobs:
         require(job, Claim.VALUES, f"{worker} got the unknown payload {payload!r:.200}")
         assert job
         start = Start(str(worker), work.job, work.token, work.attempt or 0, work.last_error, payload, work.span.started)
+        start.max_attempts, start.batch = work.max_attempts, work.batch
         job.starts.append(start)
         job.note(start.received, f"starts at {worker} as attempt {start.attempt}, with token {start.token}")
         self._steps += 1
-        worker.running, worker.idle_ticks = worker.running + 1, 0
-        job.require(worker.running <= worker.slots, Claim.SLOTS, f"exceeds the {worker.slots} slots of {worker}")
+        worker.running.append(job)
+        worker.idle_ticks = 0
+        judge_slots(worker.running, worker.slots, frees_hung=not self._settings.is_released)
         judge_start(job, is_strict=self._settings.is_strict)
         if job.plan.cancel_after is None:
             await self._run(job, start, work)
         else:
             await self._await_cancellation(job, work)
         self._steps += 1
-        worker.running -= 1
+        worker.running.remove(job)
 
     async def _await_cancellation(self, job: Job, work: Work) -> None:
         work.span.evicted = True
@@ -233,31 +254,50 @@ class Jobs:
             ticks = {wait: ticks.get(wait, 0) + 1 for wait in self._waits()}
             starved = [self.all[number] for (number, _), count in ticks.items() if count >= IDLE_TICKS]
             for worker in self._open_workers():
-                worker.idle_ticks = worker.idle_ticks + 1 if worker.running < worker.slots else 0
+                worker.idle_ticks = worker.idle_ticks + 1 if len(worker.running) < worker.slots else 0
                 for job in starved:
                     is_idle = worker.idle_ticks >= IDLE_TICKS and job.plan.queue in worker.queues
                     claim = Claim.OUTCOME if job.starts else Claim.SLOTS
-                    job.require(not is_idle, claim, f"waits, while {worker} uses only {worker.running} of {worker.slots} slots")
+                    job.require(
+                        not is_idle, claim, f"waits, while {worker} uses only {len(worker.running)} of {worker.slots} slots"
+                    )
 
     def _open_workers(self) -> list[_Worker]:
         """Omits the workers of the pipeline, whose slots are idle while the server withholds claims."""
         return [worker for worker in self._workers if not worker.client.is_closing and worker.queues[0] in QUEUES]
 
     async def drain(self) -> None:
-        """Waits until every job has ended."""
+        """Waits until every job has ended, or is blocked by a dead part."""
         steps, deadline = -1, 0.0
         while True:
             if steps != self._steps:
                 steps, deadline = self._steps, now() + PATIENCE
             is_quiet = all(task.done() for task in self._producers)
             is_quiet = is_quiet and not any(worker.running for worker in self._workers if not worker.client.is_killed)
-            stats = [await self._api.call("/v1/queue/stats", {"queue": queue}) for queue in _ALL_QUEUES for _ in range(2)]
-            left = [each for each in stats if each.keys() & {"free", "taken", "delayed", "behind"}]
+            left = [stats for queue in _ALL_QUEUES for _ in range(2) if (stats := await self._unless_drained(queue))]
             if is_quiet and not left and steps == self._steps:
                 return
             evidence = [event for job in list(self._waiting())[:3] for event in job.events]
             require(now() < deadline, Claim.NOT_LOST, f"no job has moved for {PATIENCE:.0f} s; the queues have {left}", evidence)
             await asyncio.sleep(TICK)
+
+    async def _unless_drained(self, queue: str) -> Json | None:
+        """Returns the statistics of a queue that has a job that must still run."""
+        stats = await self._api.call("/v1/queue/stats", {"queue": queue})
+        if stats.keys() & {"free", "taken", "delayed"}:
+            return stats
+        blocked = [info["job"] for info in await self._list(queue, "BLOCKED")] if "behind" in stats else []
+        strict_sets = {job.plan.after for job in self.all.values() if not job.plan.allows_dead_parts}
+        stuck = sum(job.get("after") in strict_sets and "dead" in job.get("batch", {}) for job in blocked)
+        return stats if int(stats.get("behind", 0)) > stuck else None
+
+    async def _list(self, queue: str, state: str) -> list[Json]:
+        infos: list[Json] = []
+        page: Json = {"next": ""}
+        while "next" in page:
+            page = await self._api.call("/v1/queue/jobs", {"queue": queue, "state": state, "after": page["next"]})
+            infos += page.get("jobs", [])
+        return infos
 
     async def fill_slots(self) -> None:
         """Requires every worker to still have all of its slots."""
@@ -265,7 +305,7 @@ class Jobs:
         # Enough for each queue even if all workers of several queues choose it.
         queues = [queue for worker in workers for queue in worker.queues for _ in range(worker.slots)]
         await self.push_simple(self._app.open_clients[0], queues, fills_slot=True)
-        await self._app.until("all slots to be busy", lambda: all(each.running == each.slots for each in workers), Claim.SLOTS)
+        await self._app.until("all slots to be busy", lambda: all(len(each.running) == each.slots for each in workers), Claim.SLOTS)
         self._are_slots_full.set()
         await self.drain()
 
@@ -277,11 +317,8 @@ class Jobs:
     async def judge(self) -> None:
         stored: dict[tuple[str, str], Json] = {}
         for queue in _ALL_QUEUES:
-            for state in ("COMPLETED", "DEAD"):
-                page: Json = {"next": ""}
-                while "next" in page:
-                    page = await self._api.call("/v1/queue/jobs", {"queue": queue, "state": state, "after": page["next"]})
-                    stored |= {(queue, info["job"]["id"]): info for info in page.get("jobs", [])}
+            for state in ("COMPLETED", "DEAD", "BLOCKED"):
+                stored |= {(queue, info["job"]["id"]): info for info in await self._list(queue, state)}
         for job in self.all.values():
             # A deduplicated push has the ID of another job.
             if job.starts or job.is_accepted:
@@ -289,6 +326,9 @@ class Jobs:
         for job in self.all.values():
             judge_end(job, is_strict=self._settings.is_strict)
         judge_relations(list(self.all.values()), is_strict=self._settings.is_strict)
+        if not self._settings.is_released:
+            for job in self.all.values():
+                judge_current_features(job)
         for burst in self._bursts:
             if burst.link != Link.NOTHING:
                 judge_order([self.all[plan.number] for plan in burst.jobs], is_strict=self._settings.is_strict)

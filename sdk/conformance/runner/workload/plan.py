@@ -7,9 +7,11 @@ from . import values
 from .settings import Settings
 
 QUEUES = ("queue.a", "queue.b", "queue.c")
-#: Producers push only to the first queue of the pipeline. The other queues have these capacities.
+#: Chains of follow-ups begin in the first queue of the pipeline. The other queues have these capacities.
 PIPELINE = ("queue.stage-a", "queue.stage-b", "queue.stage-c")
 CAPACITIES = dict(zip(PIPELINE[1:], (3, 1), strict=True))
+#: The job quota of the last queue. Retained jobs count, so the queue exceeds it for the second half of a run.
+QUOTA_JOBS = 20
 _PIPELINE_BURSTS = 4
 #: The jobs that are pushed before any worker may claim one, and those that are pushed during the busy phase.
 _BACKLOG_JOBS = 200
@@ -17,6 +19,7 @@ _LATER_JOBS = 200
 _LONG_SECONDS = (9, 13)
 _TENANTS = ("acme", "a/b.t0", "Köln %00")
 TENANT_CONCURRENCY = 2
+DEFAULT_ATTEMPTS = 25
 
 
 class Outcome(enum.StrEnum):
@@ -60,6 +63,9 @@ class JobPlan:
     tenant: str = ""
     part_of: str = ""
     after: str = ""
+    allows_dead_parts: bool = False
+    #: The job's own deduplication key, in a queue with `unique_for`. Such a job is pushed several times.
+    unique_key: str = ""
 
     @property
     def relations(self) -> dict[str, str]:
@@ -68,6 +74,10 @@ class JobPlan:
     @property
     def is_long(self) -> bool:
         return self.seconds >= _LONG_SECONDS[0]
+
+    @property
+    def dies(self) -> bool:
+        return self.outcomes[-1] != Outcome.OK
 
     @property
     def is_json(self) -> bool:
@@ -100,11 +110,14 @@ def _with_tenant(job: JobPlan, tenant: str) -> JobPlan:
     return replace(job, tenant=tenant, follow_up=job.follow_up and _with_tenant(job.follow_up, tenant))
 
 
-def _as_part(job: JobPlan, queue: str, name: str) -> JobPlan:
-    """Adds a job and its follow-ups to a set, up to the first one that will not complete."""
-    if job.outcomes[-1] != Outcome.OK or job.cancel_after is not None:
+def _as_part(job: JobPlan, queue: str, name: str, *, may_die: bool) -> JobPlan:
+    """Adds a job and its follow-ups to a set, up to the first one that will be cancelled or must not die."""
+    if (job.dies and not may_die) or job.cancel_after is not None:
         return job
-    return replace(job, queue=queue, part_of=name, follow_up=job.follow_up and _as_part(job.follow_up, queue, name))
+    follow_up = job.follow_up
+    if follow_up and not job.dies:
+        follow_up = _as_part(follow_up, queue, name, may_die=may_die)
+    return replace(job, queue=queue, part_of=name, follow_up=follow_up)
 
 
 class Generator:
@@ -119,8 +132,25 @@ class Generator:
             bursts.append(self._burst(0))
         while self._count < (_BACKLOG_JOBS + _LATER_JOBS) * self._settings.scale:
             bursts.append(self._burst(self._rng.uniform(0.01, self._settings.seconds)))
-        pipeline = range(_PIPELINE_BURSTS * self._settings.scale)
-        return [*map(self._with_relations, bursts), *map(self._pipeline_burst, pipeline)]
+        pipeline = [self._pipeline_burst(index) for index in range(_PIPELINE_BURSTS * self._settings.scale)]
+        if not self._settings.is_released:
+            pipeline = [*(each for burst in pipeline for each in self._repeated(burst)), self._direct_burst()]
+        return [*map(self._with_relations, bursts), *pipeline]
+
+    def _repeated(self, burst: Burst) -> tuple[Burst, Burst]:
+        """Gives a pipeline's jobs keys and tenants, usually makes them a batch, and repeats that before or after it has ended."""
+        rng = self._rng
+        tenants = ("", *_TENANTS)
+        *jobs, last = (replace(_with_tenant(job, rng.choice(tenants)), unique_key=f"job {job.number}") for job in burst.jobs)
+        if burst.at == 0 or rng.random() < 0.5:
+            jobs, last = [replace(job, part_of=burst.name) for job in jobs], replace(last, after=burst.name)
+        first = replace(burst, jobs=[*jobs, last])
+        return first, replace(first, at=min(burst.at + rng.choice((0.01, 0.3, 3)), self._settings.seconds))
+
+    def _direct_burst(self) -> Burst:
+        """Returns as many direct pushes as a queue has room for, while the backlog's follow-ups overfill that queue."""
+        jobs = [self.simple(PIPELINE[1], fills_slot=False) for _ in range(CAPACITIES[PIPELINE[1]])]
+        return Burst(self._rng.uniform(0.1, 1), Link.NOTHING, "direct", jobs)
 
     def _pipeline_burst(self, index: int) -> Burst:
         at = self._rng.uniform(0.01, self._settings.seconds) if index else 0
@@ -138,8 +168,11 @@ class Generator:
         tenant = rng.choice(_TENANTS) if rng.random() < 0.5 else ""
         *jobs, last = (_with_tenant(job, tenant) for job in burst.jobs)
         if burst.link == Link.NOTHING and not last.is_long and rng.random() < 0.5:
-            jobs = [_as_part(job, job.queue, burst.name) for job in jobs]
-            last = replace(last, after=burst.name)
+            may_die = not self._settings.is_released and rng.random() < 0.5
+            if may_die and not jobs[0].dies:
+                jobs[0] = replace(jobs[0], outcomes=(*jobs[0].outcomes[:-1], Outcome.PERMANENT))
+            jobs = [_as_part(job, job.queue, burst.name, may_die=may_die) for job in jobs]
+            last = replace(last, after=burst.name, allows_dead_parts=may_die and rng.random() < 0.6)
         return replace(burst, jobs=[*jobs, last])
 
     def simple(self, queue: str, *, fills_slot: bool) -> JobPlan:

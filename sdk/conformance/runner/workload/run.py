@@ -71,6 +71,7 @@ class Run:
             proxy.flush_streams()
         await asyncio.wait(disturbances)
         await jobs.drain()
+        jobs.repeat_unique()
         await jobs.fill_slots()
         await self._holds.await_all_shards()
         await self._judge()

@@ -24,6 +24,8 @@ class Settings:
     faults: Faults = Faults.NONE
     #: Multiplies the number of jobs and the time over which they are pushed.
     scale: int = 1
+    #: Whether the SDKs are the last release's, whose run omits the job features that the release lacks.
+    is_released: bool = False
 
     @property
     def is_strict(self) -> bool:
