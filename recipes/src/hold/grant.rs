@@ -158,9 +158,9 @@ impl Grant {
         self
     }
 
-    /// Returns a clone for a block, whose work also delays the release of the enclosing holds.
+    /// Returns a clone for work, which also delays the release of the holds that this one is nested in.
     pub(crate) fn for_block(&self) -> Self {
-        let usage = Arc::new((self.usage.clone(), Enclosing::current().usages()));
+        let usage = Arc::new((self.usage.clone(), self.enclosing().usages()));
         self.clone().with_usage(usage)
     }
 

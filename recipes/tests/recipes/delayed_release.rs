@@ -40,6 +40,14 @@ on_both! {
         drop(next.await.unwrap().unwrap());
     }
 
+    async fn a_task_of_an_outer_hold_does_not_delay_the_block_that_spawns_it(server: Server) {
+        let baton = server.long_handle().await;
+        let (leader, mutex) = (baton.election("e").campaign("").await.unwrap(), baton.mutex("m"));
+        let task = mutex.with(async |_| Ok(leader.spawn(pending::<()>()))).await.unwrap();
+        mutex.lock().await.unwrap().release().await.unwrap();
+        assert!(!task.is_finished());
+    }
+
     async fn a_downgrade_admits_readers_only_after_the_writers_work(server: Server) {
         let lock = server.long_handle().await.rw_lock("m");
         let write = lock.write().await.unwrap();
