@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use tonic::Status;
 
 use crate::baton;
+use crate::support::auth::{authenticate, enable_auth};
 use crate::support::http::{metrics, post, until_metric, value};
 use crate::support::requests::{get, leased_put, range};
 use crate::support::{acquire, grant, id_of, start_cluster, unlock, until, until_logged};
@@ -238,4 +239,21 @@ async fn an_acknowledgement_that_a_full_store_refuses_costs_no_attempt() {
     let info = queue(member, "job", job).await;
     assert_eq!(info["state"], "DELAYED");
     assert_eq!(info["job"]["attempt"], Value::Null);
+}
+
+#[tokio::test]
+async fn a_caller_without_permission_cannot_make_a_full_store_postpone_a_job() {
+    let cluster = start(&[KEEP_ALL, "--bcrypt-cost=4"]).await;
+    let (member, channel) = (&cluster.members[0], cluster.members[0].client().channel());
+    let done = claim_in_a_full_store(member, String::new()).await;
+    enable_auth(&channel).await;
+    let call_as = async |user: &str, path: &str, request: Value| {
+        let header = format!("Authorization: {}\r\n", authenticate(&channel, user).await);
+        post(member, path, &header, &request.to_string()).await
+    };
+    let job = json!({"queue": "q", "id": done["id"]});
+    let refusal = call_as("both", "/v1/queue/acknowledge", done).await;
+    assert_eq!(refusal.status, 403, "{refusal:?}");
+    let info = call_as("root", "/v1/queue/job", job).await;
+    assert!(info.body.contains("CLAIMED"), "{info:?}");
 }

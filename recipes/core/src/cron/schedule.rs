@@ -388,9 +388,10 @@ impl Schedule<'_> {
             key: 0,
             ..job.metadata.tags()
         };
+        let index = (tags != Tags::default()).then_some(0);
         let id = format!(
             "{}{tags}",
-            id::timed(job.priority, tick * 1000, random, None)
+            id::timed(job.priority, tick * 1000, random, index)
         );
         let mut ops = vec![
             job.push(&keys.queue, &id, false),

@@ -123,7 +123,7 @@ impl Queue {
             let result = self.finish(coordinator, &caller, rest[..len].to_vec());
             let result = result.await;
             if matches!(result, Err(RpcError::NoSpace)) {
-                Box::pin(self.postpone_refused(coordinator, &rest[..len], false)).await;
+                Box::pin(self.postpone_refused(coordinator, &caller, &rest[..len], false)).await;
             }
             let result = match result {
                 Err(error) if all.revision > 0 => return Err(after_partial_effect(error)),

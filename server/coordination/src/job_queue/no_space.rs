@@ -2,13 +2,13 @@
 //! postpones their jobs before a worker's report of the refusal can use up an attempt.
 
 use baton_proto::log::queue_finish::Action;
-use baton_proto::log::{QueueFinish, QueueStep};
+use baton_proto::log::{Caller, QueueFinish, QueueStep};
 use baton_recipes_core::priority::Priority;
-use batond_replication::core::ProposeError;
-use batond_replication::core::proposal::INTERNAL_CALLER;
 
 use super::queue::Queue;
 use crate::Coordinator;
+use crate::common::dedup::without_id;
+use crate::rpc::error::RpcError;
 
 /// Delay of a postponed job. Each run until there is room repeats the job's work.
 const DELAY_MS: u64 = 30_000;
@@ -19,6 +19,7 @@ impl Queue {
     pub(super) async fn postpone_refused(
         &self,
         coordinator: &Coordinator,
+        caller: &Caller,
         acks: &[QueueFinish],
         has_claim: bool,
     ) {
@@ -38,6 +39,8 @@ impl Queue {
         if refused.is_empty() {
             return;
         }
+        // The refusal may have preceded the step's permission check, so this step needs its own.
+        let caller = without_id(caller);
         // A delay needs room in the reserve. Without any, no worker can claim the job either.
         for retry_ms in [Some(DELAY_MS), None] {
             let returns = refused.iter().map(|ack| QueueFinish {
@@ -47,8 +50,10 @@ impl Queue {
                 retry_ms,
                 ..QueueFinish::default()
             });
-            let returned = core.propose(INTERNAL_CALLER, step(returns.collect())).await;
-            if !matches!(returned, Err(ProposeError::Refused(_))) {
+            let returned = coordinator
+                .rpc
+                .write_at_once(&caller, step(returns.collect()));
+            if !matches!(returned.await, Err(RpcError::NoSpace)) {
                 return;
             }
         }

@@ -266,6 +266,7 @@ fn a_tick_has_the_tenant_key_and_attempts_of_its_schedule() {
             .map(|it| (&*it.tenant, &*it.key, it.max_attempts))
             .collect();
         assert_eq!(jobs, [("acme", "report", 3)]);
+        assert_eq!(world.ticks(), [1]);
     });
 }
 

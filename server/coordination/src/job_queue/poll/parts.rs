@@ -69,12 +69,12 @@ impl Poll<'_> {
             Turn::Claim => {
                 let proposed = self.propose(acks).await;
                 if matches!(proposed, Err(RpcError::NoSpace)) {
+                    let (coordinator, caller) = (self.coordinator, &self.identified);
                     let has_claim = self.claim.most > 0;
-                    Box::pin(
+                    let postponing =
                         self.queue
-                            .postpone_refused(self.coordinator, acks, has_claim),
-                    )
-                    .await;
+                            .postpone_refused(coordinator, caller, acks, has_claim);
+                    Box::pin(postponing).await;
                 }
                 proposed?
             }
