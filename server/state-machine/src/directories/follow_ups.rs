@@ -1,6 +1,6 @@
 //! The numbers of a queue's follow-ups, by state and by tenant.
 //!
-//! Each number is a sum over the live keys. It is signed, because a job's keys come and go in any order.
+//! Each number is a sum over the live keys. It is signed, because keys arrive in any order.
 
 use std::collections::BTreeMap;
 
@@ -54,6 +54,12 @@ impl FollowUps {
     /// Counts those that are available, claimed, or blocked in their group.
     pub fn backlog(&self) -> u64 {
         self.backlog.try_into().unwrap_or(0)
+    }
+
+    /// Counts the claimed ones of the tenant with this tag.
+    pub fn claims(&self, tenant: u64) -> u64 {
+        let counts = self.by_tenant.get(&tenant);
+        counts.map_or(0, |it| it.claims.try_into().unwrap_or(0))
     }
 
     /// Counts the unclaimed backlog of the tenant with this tag. Returns 0 if all of it is blocked,

@@ -2,12 +2,14 @@
 //!
 //! Follow-ups that leave their *target* full put a [`Hold`] on the tenant of their job in its
 //! *source* queue. The hold is *active* while the target is full and follow-ups of the tenant
-//! [wait](FollowUps::waiting) there. That follows from the state, and the key is deleted only to wake idle workers.
+//! [wait](FollowUps::waiting) there. That follows from the state, and the key is deleted only to
+//! wake idle workers.
 //!
 //! The target's handlers may wait for a job of the source, so a held tenant gets a *turn* of one
-//! claim whenever the target has been busy without progress for [`TURN_MS`]. A target that is itself
-//! held counts as busy, and as making progress, if the queues that it waits for do. A source does
-//! not wait for a target that waits for the source, directly or through other queues.
+//! claim every [`TURN_MS`] while the target is *stuck*: it has had claims for that long without an
+//! acknowledgement, either at all or for this tenant. A target that is itself held is stuck if a
+//! queue that it waits for is. A source does not wait for a target that waits for the source,
+//! directly or through other queues.
 //!
 //! **Every member runs this code when it applies an entry**, like the planner. The keys are written
 //! without checks: a worker of the target may have no permission for the source, and no limit
@@ -60,9 +62,22 @@ fn is_immediate(job: &QueuePush) -> bool {
     job.due == 0 && job.after.is_empty()
 }
 
-fn tenants_of_follow_ups<'a>(ids: impl Iterator<Item = &'a String>) -> BTreeSet<u64> {
-    let tags = ids.map(Tags::of).filter(|it| it.is_follow_up);
-    tags.map(|it| it.tenant).collect()
+/// Counts the follow-ups among `ids` for each tenant.
+fn follow_ups_by_tenant<'a>(ids: impl Iterator<Item = &'a String>) -> BTreeMap<u64, u64> {
+    let mut counts = BTreeMap::new();
+    for tags in ids.map(Tags::of).filter(|it| it.is_follow_up) {
+        *counts.entry(tags.tenant).or_default() += 1;
+    }
+    counts
+}
+
+/// Whether progress should postpone `time`. It does so only every half period, to save writes.
+fn is_soon(time: u64, now: u64) -> bool {
+    time < now.saturating_add(TURN_MS / 2)
+}
+
+fn is_held(pressure: Option<&Pressure<'_>>, tenant: u64) -> bool {
+    pressure.is_some_and(|it| it.active(tenant).next().is_some())
 }
 
 /// A full queue that a source waits for.
@@ -70,7 +85,19 @@ struct Target<'a> {
     name: &'a str,
     holds: &'a BTreeSet<Hold>,
     follow_ups: &'a FollowUps,
-    is_busy: bool,
+    /// The queues with claims, among the target and those that it waits for.
+    busy: Vec<Busy<'a>>,
+}
+
+struct Busy<'a> {
+    follow_ups: &'a FollowUps,
+    /// Whether the queue is stuck for all tenants.
+    is_stuck: bool,
+}
+
+/// Returns the key with the time from which a target's claims count as stuck.
+fn progress_key(target: &Keys) -> Bytes {
+    target.key(Dir::Delivery, "progress")
 }
 
 /// The backpressure on one source at one time.
@@ -95,18 +122,22 @@ impl<'a> Pressure<'a> {
             targets.filter(move |(target, _)| state.is_full(target, archive))
         };
         let next = |queue| full(queue).map(|(target, _)| target);
-        let has_claims = |queue: &str| {
-            let claims = Keys::new(queue).map(|keys| KeyRange::in_queue(&keys, Dir::Claim));
-            claims.is_ok_and(|claims| state.index.count(&claims) > 0)
+        let busy = |queue: &str| {
+            let keys = Keys::new(queue).ok().filter(|it| state.claims(it) > 0)?;
+            Some(Busy {
+                follow_ups: state.follow_ups(queue),
+                is_stuck: state.next_turn(&progress_key(&keys), archive) <= now,
+            })
         };
-        let targets = full(source.name())
-            .filter(|(target, _)| !leads_to(target, |it| it == source.name(), next))
-            .map(|(name, holds)| Target {
+        let targets = full(source.name()).filter_map(|(name, holds)| {
+            let chain = reachable(name, next);
+            (!chain.contains(source.name())).then(|| Target {
                 name,
                 holds,
                 follow_ups: state.follow_ups(name),
-                is_busy: leads_to(name, has_claims, next),
-            });
+                busy: chain.iter().filter_map(|it| busy(it)).collect(),
+            })
+        });
         let targets: Vec<_> = targets.collect();
         (!targets.is_empty()).then_some(Self {
             state,
@@ -136,8 +167,15 @@ impl<'a> Pressure<'a> {
         }
         // One target is enough: its handlers may occupy the workers of the others.
         usize::from(holds.any(|(target, hold)| {
-            let key = || hold.key(self.source, target.name);
-            target.is_busy && self.state.next_turn(&key(), self.archive) <= self.now
+            if target.busy.is_empty() {
+                return false;
+            }
+            let is_stuck = |it: &Busy<'_>| it.is_stuck || it.follow_ups.claims(hold.waiting) > 0;
+            let key = hold.key(self.source, target.name);
+            match self.state.next_turn(&key, self.archive) {
+                PASSED => true,
+                time => time <= self.now && target.busy.iter().any(is_stuck),
+            }
         }))
     }
 
@@ -170,20 +208,16 @@ impl<'a> Pressure<'a> {
     }
 }
 
-/// Whether a path leads from the queue `from` to a queue that `is_wanted`.
-pub(super) fn leads_to<'a, I: Iterator<Item = &'a str>>(
+/// Returns the queue `from`, and the queues to which a path leads from it.
+pub(super) fn reachable<'a, I: Iterator<Item = &'a str>>(
     from: &'a str,
-    is_wanted: impl Fn(&str) -> bool,
     targets: impl Fn(&'a str) -> I,
-) -> bool {
+) -> BTreeSet<&'a str> {
     let (mut seen, mut unvisited) = (BTreeSet::from([from]), vec![from]);
     while let Some(queue) = unvisited.pop() {
-        if is_wanted(queue) {
-            return true;
-        }
         unvisited.extend(targets(queue).filter(|it| seen.insert(it)));
     }
-    false
+    seen
 }
 
 /// The new time of the next turn for each key, or `None` to delete the key.
@@ -196,6 +230,10 @@ impl State {
 
     fn follow_ups(&self, queue: &str) -> &FollowUps {
         &self.index.directories().queues.named(queue).follow_ups
+    }
+
+    fn claims(&self, keys: &Keys) -> usize {
+        self.index.count(&KeyRange::in_queue(keys, Dir::Claim))
     }
 
     /// Whether a queue has more follow-ups than its capacity, or exceeds a quota.
@@ -319,25 +357,49 @@ impl State {
             let holds = holds.filter(|key| self.next_turn(key, archive) != PASSED);
             turns.extend(holds.map(|key| (key, Some(PASSED))));
         }
-        // As a target: progress postpones the turns upstream, with a write every half period.
-        let is_held = |tenant| pressure.iter().any(|it| it.active(tenant).next().is_some());
+        // As a target: an acknowledgement is progress.
         let acknowledged = ended.filter(|it| it.action() == Action::Acknowledge);
-        let tenants = tenants_of_follow_ups(acknowledged.map(|it| &it.id));
-        let tenants = tenants.into_iter().filter(|it| !is_held(*it));
-        let mut unvisited: Vec<_> = tenants.map(|it| (keys.name(), it)).collect();
+        if acknowledged.clone().next().is_some() {
+            self.restart_clock(keys, step.now, archive, &mut turns);
+        }
+        let tenants = follow_ups_by_tenant(acknowledged.map(|it| &it.id)).into_keys();
+        let tenants = tenants.filter(|it| !is_held(pressure.as_ref(), *it));
+        self.postpone_turns(keys, tenants, step.now, archive, &mut turns);
+        self.write_turns(turns, archive, changes);
+    }
+
+    /// Notes that the claims of `target` are not stuck at `now`, if it holds back a source.
+    fn restart_clock(&self, target: &Keys, now: u64, archive: &dyn Archive, turns: &mut Turns) {
+        let mut holds = self.backpressure().of_target(target.name(), 0);
+        if holds.next().is_some() {
+            let key = progress_key(target);
+            if is_soon(self.next_turn(&key, archive), now) {
+                turns.insert(key, Some(now.saturating_add(TURN_MS)));
+            }
+        }
+    }
+
+    /// Notes that the claims of these tenants in `target` are not stuck, for all queues upstream.
+    fn postpone_turns(
+        &self,
+        target: &Keys,
+        tenants: impl Iterator<Item = u64>,
+        now: u64,
+        archive: &dyn Archive,
+        turns: &mut Turns,
+    ) {
+        let mut unvisited: Vec<_> = tenants.map(|it| (target.name(), it)).collect();
         let mut seen = BTreeSet::from_iter(unvisited.clone());
-        let soon = PASSED + 1..step.now.saturating_add(TURN_MS / 2);
         while let Some((target, waiting)) = unvisited.pop() {
             for (source, hold, key) in self.holds_waiting_for(target, waiting) {
-                if soon.contains(&self.next_turn(&key, archive)) {
-                    turns
-                        .entry(key)
-                        .or_insert(Some(step.now.saturating_add(TURN_MS)));
+                let time = self.next_turn(&key, archive);
+                if time != PASSED && is_soon(time, now) {
+                    let later = Some(now.saturating_add(TURN_MS));
+                    turns.entry(key).or_insert(later);
                 }
                 unvisited.extend(Some((source, hold.tenant)).filter(|it| seen.insert(*it)));
             }
         }
-        self.write_turns(turns, archive, changes);
     }
 
     /// Updates the holds after the jobs `ids` have been claimed.
@@ -350,18 +412,26 @@ impl State {
         changes: &mut Changes,
     ) {
         let mut turns = Turns::new();
+        let pressure = Pressure::on(self, keys, now, archive);
         // As a source: a held tenant has used its turn.
-        if let Some(pressure) = Pressure::on(self, keys, now, archive) {
+        if let Some(pressure) = &pressure {
             let holds = ids.iter().flat_map(|id| pressure.keys(Tags::of(id).tenant));
             turns.extend(holds.map(|key| (key, Some(now.saturating_add(TURN_MS)))));
         }
-        // As a target: a tenant may have no waiting follow-up left.
-        for tenant in tenants_of_follow_ups(ids.iter()) {
-            if self.follow_ups(keys.name()).waiting(tenant) == 0 {
+        // As a target: the first claims, of the queue or of a tenant, cannot be stuck yet.
+        if self.claims(keys) == ids.len() {
+            self.restart_clock(keys, now, archive, &mut turns);
+        }
+        let (follow_ups, mut first) = (self.follow_ups(keys.name()), Vec::new());
+        for (tenant, claimed) in follow_ups_by_tenant(ids.iter()) {
+            if follow_ups.waiting(tenant) == 0 {
                 let holds = self.holds_waiting_for(keys.name(), tenant);
                 turns.extend(holds.map(|(.., key)| (key, None)));
+            } else if follow_ups.claims(tenant) == claimed && !is_held(pressure.as_ref(), tenant) {
+                first.push(tenant);
             }
         }
+        self.postpone_turns(keys, first.into_iter(), now, archive, &mut turns);
         self.write_turns(turns, archive, changes);
     }
 

@@ -18,7 +18,7 @@ use baton_recipes_core::job_queue::{
 use baton_recipes_core::txn::{delete, put};
 use bytes::Bytes;
 
-use super::backpressure::{Feed, leads_to};
+use super::backpressure::{Feed, reachable};
 use super::view::QueueView;
 use super::{Executor, report, turns};
 use crate::applied::Changes;
@@ -100,7 +100,7 @@ pub(super) fn halted_by<'a>(
             .map(|it| &**it)
             .filter(move |it| is_over_capacity(state, it, archive))
     };
-    targets(source.name()).find(|target| !leads_to(target, |it| it == source.name(), targets))
+    targets(source.name()).find(|target| !reachable(target, targets).contains(source.name()))
 }
 
 fn is_over_capacity(state: &State, queue: &str, archive: &dyn Archive) -> bool {

@@ -32,7 +32,7 @@ use crate::revision::NextRevision;
 use crate::txn::{self, Branches};
 use crate::{ApplyError, Archive, Effect, Response, State};
 
-/// Interval at which the idle workers of a held queue look for a turn, which no key of theirs announces.
+/// Interval at which the idle workers of a held queue look for a turn, which no key announces.
 const HELD_POLL_MS: u64 = 500;
 
 /// The response to a [`QueueStep`].

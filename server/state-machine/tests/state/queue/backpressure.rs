@@ -219,6 +219,42 @@ fn progress_in_the_target_postpones_the_turn() {
     assert_eq!(world.take_from(0, TURN_MS, 9), []);
 }
 
+/// Like [`overfilled`], and queue 1 is running two urgent jobs of the tenant "b".
+fn busy_with_another_tenant() -> (World, [pb::Job; 2]) {
+    let mut world = overfilled();
+    let running = [(); 2].map(|()| {
+        let urgent = QueuePush {
+            priority: 0,
+            ..of("b")
+        };
+        world.step(QueueStep {
+            is_admitted: true,
+            ..in_queue(1, push([urgent]))
+        });
+        world.take_from(1, 0, 1).remove(0)
+    });
+    (world, running)
+}
+
+#[test]
+fn a_tenant_gets_no_turn_while_the_target_serves_other_tenants() {
+    for (finished, claims) in [(0, 1), (1, 0)] {
+        let (mut world, running) = busy_with_another_tenant();
+        world.end_in(1, TURN_MS - 1, &running[..finished]);
+        assert_eq!(world.take_from(0, TURN_MS, 9).len(), claims);
+    }
+}
+
+#[test]
+fn a_tenant_gets_a_turn_once_its_own_claims_are_stuck_although_others_finish() {
+    for (claimed_after, claims) in [(0, 1), (TURN_MS - 1, 0)] {
+        let (mut world, running) = busy_with_another_tenant();
+        world.take_from(1, claimed_after, 1);
+        world.end_in(1, TURN_MS - 1, &running[..1]);
+        assert_eq!(world.take_from(0, TURN_MS, 9).len(), claims);
+    }
+}
+
 #[test]
 fn a_job_passes_its_turn_on_unless_it_feeds_the_target() {
     let mut world = overfilled();

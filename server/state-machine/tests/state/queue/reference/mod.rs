@@ -256,14 +256,23 @@ impl Episode {
 
     fn purge(&mut self, states: &[JobState]) {
         self.world.purge(states);
-        let jobs = self
-            .model
+        let before = self.model.clone();
+        self.model
             .jobs
-            .extract_if(.., |it| states.contains(&self.states[&it.id]));
-        let sets: Vec<_> = jobs.map(|it| it.spec.part_of).collect();
-        for set in sets {
-            if self.model.is_pending(&set) {
-                self.model.broken_sets.insert(set);
+            .retain(|it| !states.contains(&self.states[&it.id]));
+        for job in before
+            .jobs
+            .iter()
+            .filter(|it| states.contains(&self.states[&it.id]))
+        {
+            // Blocked jobs go first, and blocked parts thus go together with the waiting job.
+            let model = if self.states[&job.id] == Blocked {
+                &before
+            } else {
+                &self.model
+            };
+            if model.is_pending(&job.spec.part_of) {
+                self.model.broken_sets.insert(job.spec.part_of.clone());
             }
         }
         if states.contains(&Available) && states.contains(&Blocked) {
