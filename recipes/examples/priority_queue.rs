@@ -20,9 +20,6 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         "four jobs; the default priority is {}",
         Queue::DEFAULT_PRIORITY
     );
-    if let Some(next) = queue.peek().await? {
-        println!("next would be {:?}", next.payload);
-    }
 
     while let Some(job) = queue.try_pop().await? {
         println!("{:>5}: {:?}", job.id().priority(), job.payload());

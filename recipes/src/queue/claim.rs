@@ -4,11 +4,10 @@ use std::time::{Duration, SystemTime};
 
 use baton_client::simulation::chance;
 use baton_client::{Error as ClientError, RequestId, Txn, v1};
-use baton_recipes_core::job_queue::{Dir, HeldJob, JobMetadata, JobOptions, Policy, Relations};
+use baton_recipes_core::job_queue::{Dir, HeldJob, Policy};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::batch::BatchOutcome;
 use super::effects::Effects;
 use super::handle::{SessionQueue, malformed};
 use super::id::JobId;
@@ -50,74 +49,49 @@ pub(super) struct Claim {
     pub id: JobId,
     pub token: Token,
     pub payload: Bytes,
-    pub attempt: u32,
-    /// The limit that applies to the job. `None` for unlimited.
-    pub max_attempts: Option<u32>,
-    pub batch: Option<BatchOutcome>,
-    pub metadata: JobMetadata,
+    /// The job as it was delivered, without its ID and payload.
+    pub job: v1::Job,
     /// The policy at the time of the claim, with the handle's overrides and the time limit that the server enforces.
     pub policy: Policy,
-    /// Whether the server enforces the time limit.
-    pub is_enforced: bool,
-    /// Whether the job is suspected of crashing its workers. Its attempt begins only with [`start`](Self::start).
-    pub is_isolated: bool,
-    /// A suspect's isolation ends once a job of its worker has run for this long. `None` for never.
-    pub isolation: Option<Duration>,
-    /// Whether this is the last attempt of a suspect.
-    pub is_exclusive: bool,
     pub effects: Mutex<Effects>,
     /// The state that a claim of the portable queue needs for its transactions.
     pub portable: Option<HeldJob>,
 }
 
+pub(super) fn payload(content: Option<v1::job::Content>) -> Bytes {
+    match content {
+        Some(v1::job::Content::Text(text)) => text.into(),
+        Some(v1::job::Content::Data(data)) => data,
+        None => Bytes::new(),
+    }
+}
+
 impl Claim {
     pub(super) fn from_proto(
         queue: SessionQueue,
-        job: v1::Job,
+        mut job: v1::Job,
         mut policy: Policy,
+        portable: Option<HeldJob>,
     ) -> Result<Self, Error> {
         let enforced = Some(job.time_limit_ms).filter(|limit| *limit > 0);
         policy.time_limit_ms = enforced.or(policy.time_limit_ms);
-        let text = |text: String| Some(text).filter(|text| !text.is_empty());
+        let id = JobId::from_string(std::mem::take(&mut job.id));
         let token = Token::from_revision(job.fencing_token);
         Ok(Self {
-            id: JobId::from_string(job.id)
-                .ok_or_else(|| malformed("a claimed job has an invalid ID"))?,
+            id: id.ok_or_else(|| malformed("a claimed job has an invalid ID"))?,
             token: token.ok_or_else(|| malformed("a claimed job has no fencing token"))?,
-            payload: match job.content {
-                Some(v1::job::Content::Text(text)) => text.into(),
-                Some(v1::job::Content::Data(data)) => data,
-                None => Bytes::new(),
-            },
-            attempt: job.attempt.max(1),
-            max_attempts: Some(job.max_attempts).filter(|max| *max > 0),
-            batch: job.batch.map(BatchOutcome::from_proto),
-            metadata: JobMetadata {
-                error: text(job.last_error),
-                group: text(job.group),
-                key: text(job.key),
-                options: JobOptions {
-                    headers: job.headers,
-                    ..JobOptions::default()
-                },
-                relations: Relations {
-                    tenant: text(job.tenant),
-                    part_of: text(job.part_of),
-                    after: text(job.after),
-                    ..Relations::default()
-                },
-                ..JobMetadata::default()
-            },
+            payload: payload(job.content.take()),
+            job,
             queue,
             policy,
-            is_enforced: enforced.is_some(),
-            is_isolated: job.isolated,
-            isolation: (job.isolation_ms > 0)
-                .then(|| Duration::from_millis(job.isolation_ms.into())),
-            is_exclusive: job.exclusive,
             effects: Mutex::default(),
-            portable: None,
+            portable,
         })
+    }
+
+    /// A suspect's isolation ends once a job of its worker has run for this long. `None` for never.
+    pub(super) fn isolation(&self) -> Option<Duration> {
+        Some(Duration::from_millis(self.job.isolation_ms.into())).filter(|it| !it.is_zero())
     }
 
     pub(super) fn key(&self) -> String {
@@ -192,10 +166,10 @@ impl Claim {
         let overrides = &self.queue.overrides;
         let (attempts, retry_ms) = match retry {
             Retry::ByPolicy => {
-                let backoff = |_| self.policy.retry_ms(self.attempt, chance());
+                let backoff = |_| self.policy.retry_ms(self.job.attempt.max(1), chance());
                 // To the server, a limit of 1 is a permanent failure, which would override the job's own limit.
-                let attempts = overrides.attempts.and(self.max_attempts);
-                (attempts.unwrap_or(0), overrides.backoff_ms.map(backoff))
+                let attempts = overrides.attempts.map_or(0, |_| self.job.max_attempts);
+                (attempts, overrides.backoff_ms.map(backoff))
             }
             Retry::After(delay) => (u32::MAX, Some(millis(delay))),
             Retry::Never => (1, None),

@@ -83,7 +83,7 @@ impl Job {
             progress: OnceLock::new(),
             is_settled: AtomicBool::new(false),
         };
-        if !job.claim.is_isolated {
+        if !job.claim.job.isolated {
             job.start_time_limit();
         }
         job
@@ -147,13 +147,13 @@ impl Job {
 
     /// The job's [headers](crate::NewJob::header).
     pub fn headers(&self) -> &BTreeMap<String, String> {
-        &self.claim.metadata.options.headers
+        &self.claim.job.headers
     }
 
     /// The maximum number of attempts: the job's own, or else that of the handle or of the queue's policy.
     /// `None` means unlimited.
     pub fn max_attempts(&self) -> Option<u32> {
-        self.claim.max_attempts
+        Some(self.claim.job.max_attempts).filter(|max| *max > 0)
     }
 
     /// When the job was pushed. See [`JobId::enqueued`]. For the job of a schedule, this is the time of its tick, however late
@@ -175,42 +175,42 @@ impl Job {
 
     /// The number of this attempt, from 1. Failures count, and so do claims that ended without an outcome.
     pub fn attempt(&self) -> u32 {
-        self.claim.attempt
+        self.claim.job.attempt
     }
 
     /// The reason for the last failure, if any.
     pub fn last_error(&self) -> Option<&str> {
-        self.claim.metadata.error.as_deref()
+        non_empty(&self.claim.job.last_error)
     }
 
     /// The job's [group](crate::NewJob::group), if it has one.
     pub fn group(&self) -> Option<&str> {
-        self.claim.metadata.group.as_deref()
+        non_empty(&self.claim.job.group)
     }
 
     /// The job's [deduplication key](crate::NewJob::key), if it has one.
     pub fn key(&self) -> Option<&str> {
-        self.claim.metadata.key.as_deref()
+        non_empty(&self.claim.job.key)
     }
 
     /// The job's [tenant](crate::NewJob::tenant), if any.
     pub fn tenant(&self) -> Option<&str> {
-        self.claim.metadata.relations.tenant.as_deref()
+        non_empty(&self.claim.job.tenant)
     }
 
     /// The set that the job is a [part of](crate::NewJob::part_of), if any.
     pub fn part_of(&self) -> Option<&str> {
-        self.claim.metadata.relations.part_of.as_deref()
+        non_empty(&self.claim.job.part_of)
     }
 
     /// The set that the job runs [after](crate::NewJob::after), if any.
     pub fn after(&self) -> Option<&str> {
-        self.claim.metadata.relations.after.as_deref()
+        non_empty(&self.claim.job.after)
     }
 
     /// For a job that has waited for a set, the state of the parts at the end of the wait.
     pub fn batch(&self) -> Option<BatchOutcome> {
-        self.claim.batch
+        self.claim.job.batch.map(BatchOutcome::from_proto)
     }
 
     /// Whether the claim is still guaranteed, judging by the local clock and past renewals. Sends no request.
@@ -472,6 +472,10 @@ impl Drop for Job {
             drop(cleanup);
         });
     }
+}
+
+fn non_empty(text: &str) -> Option<&str> {
+    Some(text).filter(|text| !text.is_empty())
 }
 
 /// Writes the latest progress until the job is dropped or its claim is gone.

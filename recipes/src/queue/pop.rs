@@ -187,7 +187,7 @@ impl SessionQueue {
 
     pub(super) fn delivered(&self, response: v1::NextJobsResponse) -> Result<Vec<Job>, Error> {
         let policy = self.effective(response.policy.unwrap_or_default().into());
-        let claim = |job| Claim::from_proto(self.clone(), job, policy).map(Job::new);
+        let claim = |job| Claim::from_proto(self.clone(), job, policy, None).map(Job::new);
         // All are converted first, so that an invalid job does not keep the others from being released.
         let jobs: Vec<_> = response.jobs.into_iter().map(claim).collect();
         jobs.into_iter().collect()

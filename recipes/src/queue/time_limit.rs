@@ -111,7 +111,7 @@ impl Timer {
         tokio::select! {
             biased;
             () = expired => {}
-            () = synchronized, if claim.is_enforced => unreachable!("both loops run until they are dropped"),
+            () = synchronized, if claim.job.time_limit_ms > 0 => unreachable!("both loops run until they are dropped"),
         }
     }
 

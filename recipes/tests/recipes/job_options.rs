@@ -319,7 +319,7 @@ fn on_baton_no_call_reads_or_writes_the_keys_of_a_queue() {
         view.pause().await.unwrap();
         view.resume().await.unwrap();
         assert_eq!(view.run_now(&ids).await.unwrap(), ids);
-        assert_eq!(queue.peek().await.unwrap().unwrap().id, ids[0]);
+        assert_eq!(listed(&queue, JobState::Available).await[0].id, ids[0]);
         queue.pop().await.unwrap().release().await.unwrap();
         queue.pop().await.unwrap().bury("error").await.unwrap();
         assert_eq!(queue.revive(&ids).await.unwrap(), 1);

@@ -270,12 +270,12 @@ on_both! {
         assert_eq!(ids.len(), JOBS);
     }
 
-    async fn a_claimed_job_is_hidden_from_peek_and_listed_with_its_claim(server: Server) {
+    async fn a_claimed_job_is_not_available_and_listed_with_its_claim(server: Server) {
         let (one, other) = (mail(&server).await, mail(&server).await);
         one.push("job").await.unwrap();
         let job = one.pop().await.unwrap();
         assert!(other.try_pop().await.unwrap().is_none());
-        assert!(other.peek().await.unwrap().is_none());
+        assert!(listed(&other, JobState::Available).await.is_empty());
         let claim = listed(&other, JobState::Claimed).await.remove(0).claim.unwrap();
         assert_eq!((claim.token, claim.session), (job.token(), job.fence().session));
         job.fence().verify(&server.client).await.unwrap();

@@ -96,7 +96,8 @@ fn header(text: &str) -> std::result::Result<(String, String), &'static str> {
 
 impl Push {
     pub async fn run(self, context: &Context) -> Result<()> {
-        let view = super::view(context, &self.name)?;
+        let queue = context.handle().queue(&self.name)?;
+        let view = queue.view();
         let policy = Timeout::start(self.timeout).prepare(view.policy());
         let is_retained = |it: QueuePolicy| {
             it.completed_retention.is_some() || it.unique_for.is_some() && self.unique.is_some()
@@ -136,7 +137,7 @@ impl Push {
             print_ids(pushed)?;
         }
         match &pushed?[..] {
-            [job] if self.wait => print_output(context, &view, &job.id, self.timeout).await,
+            [job] if self.wait => print_output(context, &queue, &job.id, self.timeout).await,
             pushed => print_ids(pushed),
         }
     }

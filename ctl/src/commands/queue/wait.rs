@@ -3,7 +3,7 @@
 use std::io::IsTerminal;
 use std::time::Duration;
 
-use baton_recipes::{JobId, QueueView, WaitError};
+use baton_recipes::{JobId, Queue, WaitError};
 use clap::Args;
 
 use crate::commands::timeout::{Timeout, seconds, timed_out};
@@ -29,7 +29,7 @@ pub struct Wait {
 
 impl Wait {
     pub async fn run(self, context: &Context) -> Result<()> {
-        let queue = super::view(context, &self.name)?;
+        let queue = context.handle().queue(&self.name)?;
         // The wait itself would retry an unreachable endpoint forever.
         let check = context.require_baton("`queue wait`");
         Timeout::start(self.timeout).prepare(check).await?;
@@ -40,7 +40,7 @@ impl Wait {
 /// Waits for a job and prints its output.
 pub async fn print_output(
     context: &Context,
-    queue: &QueueView,
+    queue: &Queue,
     job: &JobId,
     timeout: Option<Duration>,
 ) -> Result<()> {

@@ -5,12 +5,13 @@ use std::fmt;
 use std::time::{Duration, SystemTime};
 
 use baton_client::Code;
-use baton_client::v1::{self as pb, job::Content, job_output};
+use baton_client::v1::{self as pb, job_output};
 use bytes::Bytes;
 
+use crate::queue::claim::payload;
 use crate::queue::handle::malformed;
 use crate::queue::rpc::is_refusal;
-use crate::queue::{BatchOutcome, JobId, Queue, QueueView};
+use crate::queue::{BatchOutcome, JobId, QueueView};
 use crate::wall_clock::system_time;
 use crate::{Error, SessionId, Token};
 
@@ -119,7 +120,7 @@ pub struct JobInfo {
     /// their state at the end of the wait.
     pub batch: Option<BatchOutcome>,
     /// Whether the job is dead, and a newer job with its key has been pushed. Such a job is revived
-    /// only by [`Queue::force_revive`].
+    /// only by [`Queue::force_revive`](crate::Queue::force_revive).
     pub is_superseded: bool,
 }
 
@@ -178,13 +179,7 @@ impl JobInfo {
         let mut states = JobState::ALL.iter().copied();
         let state = states.find(|state| state.to_proto() == info.state());
         let job = info.job.unwrap_or_default();
-        let invalid = || {
-            malformed(&format!(
-                "the key of job {:?} is not valid: delete it",
-                job.id
-            ))
-        };
-        let id = JobId::parse(&job.id).ok_or_else(invalid)?;
+        let id: JobId = job.id.parse()?;
         let time = |ms: u64| (ms > 0).then(|| system_time(Duration::from_millis(ms)));
         let text = |text: String| Some(text).filter(|text| !text.is_empty());
         let failures = info.failures.into_iter().map(|failure| JobFailure {
@@ -202,11 +197,7 @@ impl JobInfo {
                 });
         Ok(Self {
             state: state.ok_or_else(|| malformed("a job has an unknown state"))?,
-            payload: match job.content {
-                Some(Content::Text(text)) => text.into(),
-                Some(Content::Data(data)) => data,
-                None => Bytes::new(),
-            },
+            payload: payload(job.content),
             enqueued: time(job.enqueued_ms),
             attempts: job.attempt,
             last_error: text(job.last_error),
@@ -342,23 +333,6 @@ impl QueueView {
         match self.get_job(pb::GetJobRequest { queue, id }).await {
             Err(error) if is_refusal(&error, |it| it.code == Code::NotFound) => Ok(None),
             found => JobInfo::from_proto(found?).map(Some),
-        }
-    }
-}
-
-impl Queue {
-    /// Returns the first available job, ignoring the turns of tenants, without claiming it.
-    ///
-    /// # Errors
-    /// A read failed.
-    pub async fn peek(&self) -> Result<Option<JobInfo>, Error> {
-        let (view, mut query) = (self.view(), JobQuery::new(JobState::Available).limit(1));
-        loop {
-            let mut page = view.jobs(query.clone()).await?;
-            match page.next {
-                Some(next) if page.jobs.is_empty() => query = query.after(next),
-                _ => return Ok(page.jobs.pop()),
-            }
         }
     }
 }

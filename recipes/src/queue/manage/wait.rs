@@ -8,10 +8,9 @@ use tokio::time::Instant;
 
 use super::jobs::{JobInfo, JobState};
 use crate::Error;
-use crate::queue::handle::name_queue;
 use crate::queue::mode::Mode;
 use crate::queue::rpc::is_refusal;
-use crate::queue::{JobId, Queue, QueueView};
+use crate::queue::{JobId, Queue};
 use crate::retry::{Backoff, is_outage};
 use crate::wall_clock::limit_ms;
 
@@ -20,7 +19,7 @@ const LONG_POLL: Duration = Duration::from_secs(20);
 /// Time beyond the timeout for the last response to arrive.
 const RESPONSE_TIME: Duration = Duration::from_secs(1);
 
-/// The reason why [`QueueView::wait`] has no output.
+/// The reason why [`Queue::wait`] has no output.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum WaitError {
@@ -41,7 +40,7 @@ pub enum WaitError {
     Other(#[from] Error),
 }
 
-impl QueueView {
+impl Queue {
     /// Waits until a job has completed, and returns its output, which is empty if the job has none. The queue's policy must
     /// [retain](crate::QueuePolicy::completed_retention) completed jobs. The wait continues through outages, and is cancel safe.
     ///
@@ -66,7 +65,7 @@ impl QueueView {
                     return Err(WaitError::NotFound(id.clone()));
                 }
                 Err(error) if is_outage(&error) => backoff.pause().await,
-                Err(error) => return Err(name_queue(error, self.client(), self.keys.name()).into()),
+                Err(error) => return Err(self.explain(error).into()),
             }
             if left().is_zero() {
                 return Err(timed_out());
@@ -75,23 +74,13 @@ impl QueueView {
     }
 
     async fn poll_job(&self, id: &JobId, wait: Duration) -> Result<JobInfo, Error> {
-        let mode = Mode::of(self.client()).await?;
-        mode.require_server(self.keys.name(), "waiting for a job")?;
+        let mode = Mode::of(self.baton.client()).await?;
+        mode.require_server(self.name(), "waiting for a job")?;
         let request = v1::WaitForJobRequest {
-            queue: self.name(),
+            queue: self.name().to_owned(),
             id: id.to_string(),
             wait_ms: limit_ms(wait),
         };
-        JobInfo::from_proto(self.client().wait_for_job(&request).await?)
-    }
-}
-
-impl Queue {
-    /// See [`QueueView::wait`].
-    ///
-    /// # Errors
-    /// See [`WaitError`].
-    pub async fn wait(&self, id: &JobId, timeout: Duration) -> Result<Bytes, WaitError> {
-        self.view().wait(id, timeout).await
+        JobInfo::from_proto(self.baton.client().wait_for_job(&request).await?)
     }
 }

@@ -174,16 +174,18 @@ impl SessionQueue {
             false => claims.iter().flatten().count(),
         });
         let policy = self.effective(scan.limits.policy);
-        let max_attempts = policy.attempts.filter(|max| *max != UNLIMITED_ATTEMPTS);
         let (mut jobs, mut overdue) = (Vec::new(), Vec::new());
         for (id, claimed) in ids.into_iter().zip(claims) {
             let Some(claimed) = claimed else { continue };
             let disposition = claimed.overdue(&policy, now_ms(), chance());
             let (held, metadata) = (claimed.job.clone(), claimed.job.metadata);
+            let max_attempts = metadata.options.max_attempts().or(policy.attempts);
             let job = v1::Job {
                 fencing_token: revision,
                 attempt: held.attempt,
-                max_attempts: max_attempts.unwrap_or(0),
+                max_attempts: max_attempts
+                    .filter(|max| *max != UNLIMITED_ATTEMPTS)
+                    .unwrap_or(0),
                 // No server enforces the limit.
                 time_limit_ms: 0,
                 ..metadata.into_proto(id.to_string(), claimed.payload)
@@ -201,9 +203,14 @@ impl SessionQueue {
             }
         }
         for (job, held, disposition) in overdue {
-            let is_dead = matches!(disposition, Disposition::Dead(_));
-            if inner.finish_one(&held, disposition).await? && is_dead {
-                tracing::warn!(queue = self.name(), job = %job.id(), "job dead-lettered: it has no attempts left");
+            let dead = match &disposition {
+                Disposition::Dead(dead) => Some((dead.failures, dead.error.clone())),
+                _ => None,
+            };
+            if inner.finish_one(&held, disposition).await?
+                && let Some((attempts, Some(reason))) = dead
+            {
+                tracing::warn!(queue = self.name(), job = %job.id(), "job dead-lettered after {attempts} attempts: {reason}");
             }
             job.settle();
         }

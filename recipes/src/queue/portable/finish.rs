@@ -4,11 +4,10 @@ use std::borrow::Borrow;
 
 use baton_client::simulation::chance;
 use baton_client::{Get, Txn};
-use baton_recipes_core::job_queue::policy::UNLIMITED_ATTEMPTS;
-use baton_recipes_core::job_queue::{Claimed, Disposition, Finish, HeldJob, Policy, finish};
+use baton_recipes_core::job_queue::{Disposition, Finish, HeldJob, finish};
 use baton_recipes_core::txn::response::pairs;
-use parking_lot::Mutex;
 
+use crate::Error;
 use crate::dedup::TxnOutcome;
 use crate::queue::ack::{Ack, Acked};
 use crate::queue::claim::{Claim, Retry};
@@ -16,35 +15,8 @@ use crate::queue::handle::{Inner, SessionQueue};
 use crate::queue::{Failed, Job, JobId};
 use crate::response::revision;
 use crate::wall_clock::{after_ms, now_ms};
-use crate::{Error, Token};
 
 impl Claim {
-    pub(super) fn portable(
-        queue: SessionQueue,
-        id: JobId,
-        token: Token,
-        claimed: Claimed,
-        policy: Policy,
-    ) -> Self {
-        Self {
-            queue,
-            id,
-            token,
-            payload: claimed.payload,
-            attempt: claimed.job.attempt,
-            max_attempts: policy.attempts.filter(|max| *max != UNLIMITED_ATTEMPTS),
-            batch: None,
-            metadata: claimed.job.metadata.clone(),
-            policy,
-            is_enforced: false,
-            is_isolated: false,
-            isolation: None,
-            is_exclusive: false,
-            effects: Mutex::default(),
-            portable: Some(claimed.job),
-        }
-    }
-
     pub(in crate::queue) async fn fail_portable(
         &self,
         held: &HeldJob,
@@ -53,7 +25,7 @@ impl Claim {
     ) -> Result<Failed, Error> {
         let delay = match retry {
             Retry::After(delay) => Some(delay),
-            Retry::ByPolicy if !held.is_last_attempt(self.max_attempts) => {
+            Retry::ByPolicy if !held.is_last_attempt(self.policy.attempts) => {
                 Some(self.policy.retry_delay(held.attempt, chance()))
             }
             Retry::ByPolicy | Retry::Never => None,
@@ -62,15 +34,8 @@ impl Claim {
             Some(due) => (held.retry(reason, due), Failed::again_at(due)),
             None => (held.dead_letter(reason, now_ms()), Failed::Dead),
         };
-        match self
-            .queue
-            .inner
-            .finish_one(held.clone(), disposition)
-            .await?
-        {
-            Finished::At(_) => Ok(failed),
-            Finished::Lost(_) => Err(self.stale()),
-        }
+        let is_done = self.queue.inner.finish_one(held, disposition).await?;
+        is_done.then_some(failed).ok_or_else(|| self.stale())
     }
 }
 
@@ -115,8 +80,7 @@ impl SessionQueue {
 }
 
 /// The result of finishing a batch of jobs.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Finished {
+enum Finished {
     /// All jobs were finished at this revision.
     At(i64),
     /// Nothing was written, because the claims at these indexes are gone.
@@ -124,14 +88,10 @@ pub(super) enum Finished {
 }
 
 impl Inner {
-    /// Finishes one job without results.
-    pub(super) async fn finish_one(
-        &self,
-        job: HeldJob,
-        disposition: Disposition,
-    ) -> Result<Finished, Error> {
-        self.finish(&mut [Finish::new(job, disposition, Vec::new())])
-            .await
+    /// Finishes one job without results. Returns false if its claim is gone.
+    pub(super) async fn finish_one(&self, job: &HeldJob, how: Disposition) -> Result<bool, Error> {
+        let mut jobs = [Finish::new(job.clone(), how, Vec::new())];
+        Ok(matches!(self.finish(&mut jobs).await?, Finished::At(_)))
     }
 
     /// Finishes all of these jobs or none.

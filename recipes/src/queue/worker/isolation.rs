@@ -81,7 +81,7 @@ impl Isolation {
         };
         self.set(slot, Slot::Idle);
         suspect.turn = Some(self.turn.clone().lock_owned().await);
-        let limit = job.claim.isolation.filter(|_| !job.claim.is_exclusive);
+        let limit = job.claim.isolation().filter(|_| !job.claim.job.exclusive);
         wait_for_jobs(self.oldest_first(), limit, None).await;
         suspect
     }
@@ -89,7 +89,7 @@ impl Isolation {
     /// Records the start of the suspect in `slot`. The future resolves when its isolation ends.
     pub(super) fn start(&self, slot: usize, job: &Arc<Job>) -> impl Future<Output = ()> + use<> {
         self.set(slot, Slot::Running(job.clone(), Instant::now()));
-        let limit = job.claim.isolation;
+        let limit = job.claim.isolation();
         wait_for_jobs(self.oldest_first(), limit, limit)
     }
 
@@ -118,7 +118,7 @@ async fn wait_for_jobs(
                 Slot::Idle => break,
                 Slot::Claiming => slot.changed().await,
                 Slot::Running(job, started) => {
-                    let limit = if job.claim.is_exclusive {
+                    let limit = if job.claim.job.exclusive {
                         exclusive_limit
                     } else {
                         limit

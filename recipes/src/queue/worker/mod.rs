@@ -7,6 +7,7 @@ mod outcome;
 mod sources;
 mod task;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::future::pending;
 use std::pin::pin;
@@ -56,10 +57,8 @@ type Middleware = Arc<dyn Fn(ActiveJob, Handling) -> Handling + Send + Sync>;
 #[derive(Clone)]
 #[must_use = "a worker does nothing until it is run"]
 pub struct Worker {
-    queue: Queue,
-    weight: u32,
-    /// The further queues, with their weights.
-    others: Vec<(Queue, u32)>,
+    /// Each queue with its weight. Never empty.
+    queues: Vec<(Queue, u32)>,
     concurrency: usize,
     grace: Duration,
     stop_timeout: Duration,
@@ -82,7 +81,7 @@ impl Drop for Control {
 impl fmt::Debug for Worker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Worker")
-            .field("queue", &self.queue)
+            .field("queues", &self.queues)
             .field("concurrency", &self.concurrency)
             .finish_non_exhaustive()
     }
@@ -92,9 +91,7 @@ impl Queue {
     /// Returns a worker that claims jobs with this handle's settings.
     pub fn worker(&self) -> Worker {
         Worker {
-            queue: self.clone(),
-            weight: 1,
-            others: Vec::new(),
+            queues: vec![(self.clone(), 1)],
             concurrency: 1,
             grace: Duration::from_secs(25),
             stop_timeout: Duration::from_secs(2),
@@ -120,13 +117,13 @@ impl Worker {
     /// Among the queues that have jobs, each is selected with a probability in proportion to its weight, so none starves. This
     /// is unavailable on etcd and in a namespace.
     pub fn add_queue(mut self, queue: &Queue, weight: u32) -> Self {
-        self.others.push((queue.clone(), weight));
+        self.queues.push((queue.clone(), weight));
         self
     }
 
     /// Sets the weight of the first queue, relative to those of [`add_queue`](Self::add_queue). The default is 1.
     pub fn weight(mut self, weight: u32) -> Self {
-        self.weight = weight;
+        self.queues[0].1 = weight;
         self
     }
 
@@ -234,7 +231,7 @@ impl Worker {
             Handling(Box::pin(handler.clone().handle(job).map(verdict)))
         });
         let handler = self.middleware.iter().cloned().rfold(handler, wrap);
-        ok_if_closed(self.run(handler).await).map_err(|error| self.queue.explain(error))
+        ok_if_closed(self.run(handler).await).map_err(|error| self.queues[0].0.explain(error))
     }
 
     async fn run(&self, handler: Handler) -> Result<(), Error> {
@@ -243,13 +240,29 @@ impl Worker {
                 "worker concurrency must be at least 1, got 0".to_owned(),
             ));
         }
+        let (first, mut names) = (&self.queues[0].0, BTreeSet::new());
+        for (queue, weight) in &self.queues {
+            let name = queue.name();
+            let rule = if *weight == 0 {
+                "its weight is 0, but must be at least 1"
+            } else if !queue.baton.is_same(&first.baton) {
+                "all queues of a worker must belong to the same handle"
+            } else if !names.insert(name) {
+                "it is listed twice; list it once, with a higher weight"
+            } else {
+                continue;
+            };
+            return Err(Error::Invalid(format!(
+                "cannot work on queue {name:?}: {rule}"
+            )));
+        }
         let signals = self.stops_on_signal.then(signals::count).transpose();
         let signals = signals.map_err(|error| {
             Error::Config(format!("cannot install the signal handlers: {error}"))
         })?;
         let shutdown = or_signal(self.until.clone(), signals.clone(), 1).shared();
         let cutoff = or_signal(self.cutoff.clone(), signals, 2).shared();
-        let (baton, mut backoff, abandoned) = (&self.queue.baton, Backoff::new(), Arc::default());
+        let (baton, mut backoff, abandoned) = (&first.baton, Backoff::new(), Arc::default());
         loop {
             let control = Control(watch::Sender::new(Phase::Running));
             let tasks = |session| self.tasks(session, &handler, control.0.subscribe(), &abandoned);
@@ -260,7 +273,7 @@ impl Worker {
             };
             match Box::pin(supervise(tasks, control, shutdown.clone(), cutoff.clone())).await {
                 Err(error) if baton.outlives(&error) => {
-                    tracing::warn!(queue = self.queue.name(), "restarting the worker: {error}");
+                    tracing::warn!(queue = first.name(), "restarting the worker: {error}");
                 }
                 result => return result,
             }
@@ -281,27 +294,21 @@ impl Worker {
     ) -> Result<Tasks, Error> {
         let enclosing = Enclosing::current();
         enclosing.check()?;
-        let first = self.queue.in_session(session.clone()).await?;
-        let mut queues = vec![(first.clone(), self.weight)];
-        for (other, weight) in &self.others {
-            let other = match other.baton.is_same(&self.queue.baton) {
-                true => other.in_session(session.clone()).await?,
-                false => other.bind().await?,
-            };
-            queues.push((other, *weight));
-        }
-        for (queue, _) in &mut queues {
+        let mut queues = Vec::new();
+        for (queue, weight) in &self.queues {
+            let mut queue = queue.in_session(session.clone()).await?;
             queue.worker = Some(phase.clone());
+            queues.push((queue, *weight));
         }
         Ok(Tasks {
             handler: handler.clone(),
             abandoned: abandoned.clone(),
-            sources: Sources::new(queues, self.concurrency)?,
+            queue: queues[0].0.clone(),
+            sources: Sources::new(queues, self.concurrency),
             isolation: Isolation::new(self.concurrency),
             acks: AckCoalescer::default(),
             phase,
             enclosing,
-            queue: first,
             concurrency: self.concurrency,
             grace: self.grace,
             stop_timeout: self.stop_timeout,

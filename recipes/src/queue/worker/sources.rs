@@ -43,36 +43,14 @@ impl Drop for Waiting<'_> {
 }
 
 impl Sources {
-    /// # Errors
-    /// [`Error::Invalid`] if the weighted queues cannot share a worker.
-    pub(super) fn new(
-        weighted: Vec<(SessionQueue, u32)>,
-        concurrency: usize,
-    ) -> Result<Self, Error> {
-        let session = weighted.first().map(|(queue, _)| queue.inner.session.id());
+    pub(super) fn new(weighted: Vec<(SessionQueue, u32)>, concurrency: usize) -> Self {
         let (mut queues, mut weights) = (BTreeMap::new(), Vec::new());
-        for (queue, weight) in weighted {
-            let name = queue.name().to_owned();
-            let invalid = |rule| {
-                Err(Error::Invalid(format!(
-                    "cannot work on queue {name:?}: {rule}"
-                )))
-            };
-            if weight == 0 {
-                return invalid("its weight is 0, but must be at least 1");
-            }
-            if Some(queue.inner.session.id()) != session {
-                return invalid("all queues of a worker must belong to the same handle");
-            }
-            if queues.insert(name.clone(), queue).is_some() {
-                return invalid("it is listed twice; list it once, with a higher weight");
-            }
-            weights.push(v1::WeightedQueue {
-                queue: name,
-                weight,
-            });
+        for (source, weight) in weighted {
+            let queue = source.name().to_owned();
+            queues.insert(queue.clone(), source);
+            weights.push(v1::WeightedQueue { queue, weight });
         }
-        Ok(Self {
+        Self {
             queues,
             request: v1::SelectQueueRequest {
                 queues: weights,
@@ -81,7 +59,7 @@ impl Sources {
             batch_max: concurrency.div_ceil(4),
             turn: tokio::sync::Mutex::default(),
             idle: Mutex::default(),
-        })
+        }
     }
 
     pub(super) fn has_one_queue(&self) -> bool {

@@ -94,7 +94,7 @@ impl Tasks {
                     return Err(Error::lost(reason));
                 }
             }
-            if job.claim.is_isolated {
+            if job.claim.job.isolated {
                 Box::pin(self.run_alone(slot, &job)).await?;
             } else {
                 self.isolation
@@ -160,7 +160,7 @@ impl Tasks {
         let verdict = attempt.verdict(job).await;
         let may_claim = job.phase() == Phase::Running
             && self.sources.has_one_queue()
-            && !(job.claim.is_isolated || self.isolation.has_suspect());
+            && !(job.claim.job.isolated || self.isolation.has_suspect());
         let claiming = may_claim.then_some(&self.acks);
         Ok(self.report(job, verdict, claiming, operation).await)
     }
