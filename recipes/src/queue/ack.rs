@@ -13,7 +13,6 @@ use super::id::JobId;
 use super::job::Job;
 use super::mode::Mode;
 use crate::Error;
-use crate::task::run_detached;
 
 /// A server's default `--max-txn-ops`. A nested transaction gets what the longest list of its parent leaves.
 const TXN_OPS_MAX: usize = 128;
@@ -82,9 +81,9 @@ impl Job {
         results: Vec<RequestOp>,
         claim: usize,
     ) -> Result<(i64, Option<Job>), Error> {
-        run_detached(async move {
-            let acked = self.report_success(results, claim).await;
-            acked.map_err(|error| self.claim.queue.explain(error))
+        self.detach(|job| async move {
+            let acked = job.report_success(results, claim).await;
+            acked.map_err(|error| job.claim.queue.explain(error))
         })
         .await
     }
@@ -161,26 +160,30 @@ impl Queue {
                 job.claim.queue.name()
             )));
         }
-        let queue = self.clone();
-        run_detached(async move {
-            let queue = queue.bind().await?;
-            let (mut rest, mut lost, mut next) = (&jobs[..], Vec::new(), Vec::new());
-            while !rest.is_empty() {
-                let shapes = rest[..compatible_len(rest)]
-                    .iter()
-                    .map(|(job, results)| (job.group().is_some(), &results[..]));
-                let batch;
-                (batch, rest) = rest.split_at(batch_len(shapes));
-                let acked = queue
-                    .ack_batch(batch, if rest.is_empty() { claim } else { 0 })
-                    .await?;
-                lost.extend(acked.lost);
-                next = acked.next;
-            }
-            Ok((lost, next))
-        })
-        .await
-        .map_err(|error| self.explain(error))
+        let Some((first, _)) = jobs.first() else {
+            return Ok((Vec::new(), Vec::new()));
+        };
+        let (origin, queue) = (first.claim.queue.clone(), self.clone());
+        origin
+            .detach(async move {
+                let queue = queue.bind().await?;
+                let (mut rest, mut lost, mut next) = (&jobs[..], Vec::new(), Vec::new());
+                while !rest.is_empty() {
+                    let shapes = rest[..compatible_len(rest)]
+                        .iter()
+                        .map(|(job, results)| (job.group().is_some(), &results[..]));
+                    let batch;
+                    (batch, rest) = rest.split_at(batch_len(shapes));
+                    let acked = queue
+                        .ack_batch(batch, if rest.is_empty() { claim } else { 0 })
+                        .await?;
+                    lost.extend(acked.lost);
+                    next = acked.next;
+                }
+                Ok((lost, next))
+            })
+            .await
+            .map_err(|error| self.explain(error))
     }
 }
 

@@ -8,7 +8,7 @@ use baton_client::Client;
 use baton_recipes_core::job_queue::policy::DEFAULT_PRIORITY;
 use baton_recipes_core::job_queue::{Keys, Policy};
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Semaphore, oneshot, watch};
 
 use super::mode::Mode;
 use super::new_job::NewJob;
@@ -17,7 +17,7 @@ use super::view::QueueView;
 use crate::name::check_segment;
 use crate::resource::{Recipe, Resource, explain};
 use crate::session::Shared;
-use crate::{Baton, Error, Name, Session, wall_clock};
+use crate::{Baton, Error, LossReason, Name, Session, wall_clock};
 
 /// Maximum estimated size of a request with more than one job.
 pub(super) const BYTES_MAX: usize = 1 << 20;
@@ -236,6 +236,19 @@ impl SessionQueue {
     /// Names the queue in an error.
     pub(super) fn explain(&self, error: Error) -> Error {
         name_queue(error, self.inner.session.client(), self.name())
+    }
+
+    /// Runs `work` to completion on the handle's thread, even if the caller is cancelled and its
+    /// runtime stays idle. The result is then dropped, which releases its jobs.
+    pub(super) async fn detach<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = Result<T, Error>> + Send + 'static,
+    ) -> Result<T, Error> {
+        let (sender, receiver) = oneshot::channel();
+        let work = async move { drop(sender.send(work.await)) };
+        self.inner.session().spawn(work);
+        let closed = |_| Err(Error::lost(LossReason::Closed));
+        receiver.await.unwrap_or_else(closed)
     }
 
     /// Fails unless the server runs the queue, which `feature` needs.

@@ -22,9 +22,8 @@ use super::monitor::Monitor;
 use super::new_job::NewJob;
 use super::rpc::is_stale;
 use crate::name::check_segment;
-use crate::session::{Holder, Period, Running};
-use crate::task::run_detached;
-use crate::{Error, Fence, LossReason, Lost, SessionId, Token};
+use crate::session::{Period, Running};
+use crate::{Error, Fence, LossReason, Lost, Token};
 
 /// Minimum time between two writes of a job's progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
@@ -387,7 +386,8 @@ impl Job {
     /// [`Error::Lost`] if the session is lost or suspended first. The release then continues in the
     /// background.
     pub async fn release(self) -> Result<(), Error> {
-        run_detached(async move { self.report_release().await }).await
+        self.detach(|job| async move { job.report_release().await })
+            .await
     }
 
     /// Makes the job available again after `delay`, without counting the attempt.
@@ -396,11 +396,23 @@ impl Job {
     /// The same as [`ack`](Self::ack). The request is refused on etcd and in a namespace.
     #[doc(alias = "snooze")]
     pub async fn postpone(self, delay: Duration) -> Result<(), Error> {
-        run_detached(async move { self.report(self.claim.postpone(delay)).await }).await
+        self.detach(|job| async move { job.report(job.claim.postpone(delay)).await })
+            .await
     }
 
     async fn fail_detached(self, reason: String, retry: Retry) -> Result<Failed, Error> {
-        run_detached(async move { self.report(self.claim.fail(&reason, retry)).await }).await
+        self.detach(|job| async move { job.report(job.claim.fail(&reason, retry)).await })
+            .await
+    }
+
+    /// Moves the job into [detached](super::handle::SessionQueue::detach) work.
+    pub(super) async fn detach<T, F>(self, work: impl FnOnce(Self) -> F) -> Result<T, Error>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, Error>> + Send + 'static,
+    {
+        let queue = self.claim.queue.clone();
+        queue.detach(work(self)).await
     }
 
     /// Runs a request that ends the claim. If the request fails, the claim remains to be released.
@@ -432,28 +444,6 @@ impl Job {
     /// Records that the report failed, so that the claim may remain to be released.
     pub(super) fn unsettle(&self) {
         self.is_settled.store(false, Relaxed);
-    }
-}
-
-impl Holder for Job {
-    fn session_id(&self) -> SessionId {
-        self.claim.queue.inner.session.id()
-    }
-
-    fn fences(&self) -> &[Fence] {
-        std::slice::from_ref(self.fence())
-    }
-
-    fn loss(&self) -> Option<LossReason> {
-        Job::loss(self).or_else(|| self.period.loss())
-    }
-
-    fn lost(&self) -> Lost {
-        Job::lost(self)
-    }
-
-    fn remaining(&self) -> Duration {
-        Job::remaining(self)
     }
 }
 

@@ -12,7 +12,6 @@ use super::job::Job;
 use super::mode::Mode;
 use crate::retry::Backoff;
 use crate::session::{Cleanup, Shared};
-use crate::task::run_detached;
 use crate::{Error, LossReason};
 
 impl Queue {
@@ -101,7 +100,8 @@ impl SessionQueue {
         let (cancel, cancelled) = oneshot::channel();
         let _cancel = CancelOnDrop(self.inner.session(), Some(cancel));
         let queue = self.clone();
-        run_detached(async move { queue.wait_on_server(limit, cancelled).await }).await
+        self.detach(async move { queue.wait_on_server(limit, cancelled).await })
+            .await
     }
 
     async fn claim_available(&self, limit: usize) -> Result<Vec<Job>, Error> {
@@ -115,7 +115,7 @@ impl SessionQueue {
             let jobs = queue.claim_on_server(limit, 0, pending()).await?;
             Ok::<_, Error>((jobs, cleanup))
         };
-        Ok(run_detached(claiming).await?.0)
+        Ok(self.detach(claiming).await?.0)
     }
 
     /// Waits for jobs until the caller cancels. A session has one position in the wait queue, so its callers take turns.

@@ -27,6 +27,27 @@ async fn run_program(endpoint: &str, program: impl FnOnce(Baton) + Send + 'stati
 }
 
 on_both! {
+    async fn a_cancelled_pop_leaves_no_waiter_while_its_runtime_is_idle(server: Server) {
+        let line = crate::queue_support::WAIT_QUEUE;
+        let outer = tokio::runtime::Handle::current();
+        run_program(&server.cluster.urls()[0], move |baton| {
+            let (runtime, queue) = (runtime(), baton.queue("mail").unwrap());
+            let has_waiters = async |count| {
+                while baton.client().get(baton_client::Get::prefix(line)).await.unwrap().count != count {
+                    baton_test_cluster::process::poll_again().await;
+                }
+            };
+            runtime.block_on(async {
+                tokio::select! {
+                    job = queue.pop() => panic!("{job:?}"),
+                    () = has_waiters(1) => {}
+                }
+            });
+            outer.block_on(has_waiters(0));
+        })
+        .await;
+    }
+
     async fn a_lock_and_a_job_stay_held_while_their_runtime_is_idle(server: Server) {
         run_program(&server.cluster.urls()[0], |baton| {
             let (runtime, queue) = (runtime(), baton.queue("q").unwrap());

@@ -13,7 +13,7 @@ use tokio::task::JoinHandle;
 
 use crate::queue_support::{CLAIMS, JOBS, ROOT, WAIT_QUEUE, dead_reasons, mail, store_policy};
 use crate::server_pool::run_test;
-use crate::support::{Server, baton, on_both, session_of, single_session};
+use crate::support::{Server, baton, on_both, session_of, single_session, spawn_waiter};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -215,6 +215,26 @@ on_both! {
         assert_eq!(queue.pop().await.unwrap().attempt(), 1);
     }
 
+    async fn the_work_of_a_nested_worker_delays_the_release_of_its_lock(server: Server) {
+        let handle = server.long_handle().await;
+        let (queue, mutex) = (handle.queue("mail").unwrap(), handle.mutex("m"));
+        queue.push("job").await.unwrap();
+        let (start, mut started) = mpsc::unbounded_channel();
+        let handler = async move |job: ActiveJob| {
+            start.send(job).unwrap();
+            Ok(())
+        };
+        let block = mutex.with(async |_| Ok(queue.worker().work(handler).await?));
+        let job = tokio::select! {
+            ended = block => panic!("{ended:?}"),
+            job = started.recv() => job.unwrap(),
+        };
+        let next = spawn_waiter(server.long_handle().await.mutex("m").lock()).await;
+        assert_eq!(server.count("m/").await, 2);
+        drop(job);
+        drop(next.await.unwrap().unwrap());
+    }
+
     async fn work_that_outlives_its_time_limit_frees_its_slot(server: Server) {
         let queue = with_jobs(&server, &["hung", "next"]).await.attempts(1).time_limit(Duration::from_millis(50));
         let (_worker, mut started) = remote_controlled(queue.worker().stop_timeout(Duration::ZERO));
@@ -297,6 +317,32 @@ fn a_job_that_succeeds_after_the_sessions_deadline_is_acknowledged() {
         finish.send(Ok(Verdict::Ack)).unwrap();
         proxy.heal();
         assert!(matches!(worker.next().await, Settled::Acked));
+    });
+}
+
+#[test]
+fn a_shutdown_keeps_the_claim_of_work_that_has_outlived_its_runtime() {
+    run_test(baton(), async |server| {
+        let builder = Baton::builder(&server.client).close_timeout(Duration::ZERO);
+        let handle = builder.build();
+        let queue = handle.queue("mail").unwrap();
+        queue.push("job").await.unwrap();
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(1)
+            .enable_all()
+            .build()
+            .unwrap();
+        let (_worker, mut started) = {
+            let _entered = runtime.enter();
+            remote_controlled(queue.worker().grace(Duration::ZERO))
+        };
+        let (job, mut finish) = started.recv().await.unwrap();
+        runtime.shutdown_background();
+        finish.closed().await;
+        handle.shutdown().await.unwrap();
+        assert_eq!(server.count(CLAIMS).await, 1);
+        drop(job);
+        server.wait_for_count(CLAIMS, 0).await;
     });
 }
 

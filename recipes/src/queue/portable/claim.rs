@@ -21,7 +21,6 @@ use crate::queue::Job;
 use crate::queue::claim::Claim;
 use crate::queue::handle::SessionQueue;
 use crate::retry::{Backoff, is_transient_watch, watch_failure};
-use crate::task::run_detached;
 use crate::wall_clock::now_ms;
 use crate::{Acquire, Error, LossReason, MutexGuard, Name};
 
@@ -100,8 +99,9 @@ impl SessionQueue {
             );
             let queue = self.clone();
             // The task outlives a cancelled call, and releases the jobs by dropping them.
-            let jobs =
-                run_detached(async move { queue.claim(chosen, limit == 1, &scan).await }).await?;
+            let jobs = self
+                .detach(async move { queue.claim(chosen, limit == 1, &scan).await })
+                .await?;
             // Each lost race leaves fewer available jobs, so the loop ends.
             if !jobs.is_empty() {
                 return Ok(TryClaim::Jobs(jobs));

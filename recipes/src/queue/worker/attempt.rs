@@ -10,9 +10,12 @@ use tracing::{Instrument, Span};
 
 use super::handler::{ActiveJob, Verdict};
 use super::task::Handler;
+use crate::hold::Usage;
 use crate::queue::handle::Phase;
 use crate::queue::time_limit::WATCH_AFTER;
+use crate::session::Holder;
 use crate::task::panic_message;
+use crate::{Fence, LossReason, Lost, SessionId};
 
 /// Time for the runtime to drop an aborted handler that does not block its thread.
 const ABORT_TIME: Duration = Duration::from_millis(250);
@@ -31,15 +34,13 @@ impl Attempt {
     pub(super) fn start(job: &ActiveJob, handler: Handler, span: Span) -> Self {
         let (has_ended, in_use) = watch::channel(false);
         let own = ActiveJob {
-            has_ended: Some(in_use.clone()),
+            has_ended: Some(in_use),
             ..job.clone()
         };
-        let handling = async move {
-            let _in_use = in_use;
-            handler(own).await
-        };
-        let enclosing = job.enclosing.clone();
-        let handling = enclosing.enclose(Arc::clone(&job.job) as _, Vec::new(), handling);
+        // As the holder of its scope, one clone lives for as long as the handler's task.
+        let holder = Arc::new(own.clone());
+        let handling = async move { handler(own).await };
+        let handling = job.enclosing.clone().enclose(holder, Vec::new(), handling);
         Self {
             handler: tokio::spawn(handling.instrument(span)),
             has_ended,
@@ -92,6 +93,32 @@ impl Attempt {
             Some(verdict) => verdict,
             None => verdict(job, self.handler.await),
         }
+    }
+}
+
+impl Holder for ActiveJob {
+    fn session_id(&self) -> SessionId {
+        self.job.claim.queue.inner.session.id()
+    }
+
+    fn fences(&self) -> &[Fence] {
+        std::slice::from_ref(self.job.fence())
+    }
+
+    fn loss(&self) -> Option<LossReason> {
+        self.job.loss().or_else(|| self.job.period.loss())
+    }
+
+    fn lost(&self) -> Lost {
+        self.job.lost()
+    }
+
+    fn remaining(&self) -> Duration {
+        self.job.remaining()
+    }
+
+    fn usage(&self) -> Option<Usage> {
+        Some(Arc::new(self.clone()))
     }
 }
 

@@ -12,6 +12,7 @@ use baton_client::Op;
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
+use crate::hold::Usage;
 use crate::queue::handle::Phase;
 use crate::queue::{Failed, Job};
 use crate::session::Enclosing;
@@ -29,6 +30,8 @@ pub struct ActiveJob {
     pub(super) enclosing: Enclosing,
     /// Whether the handler has ended. The worker counts the receivers, so its own copy has none.
     pub(super) has_ended: Option<watch::Receiver<bool>>,
+    /// Delays the session's shutdown, and the release of the holds that enclose the worker.
+    pub(super) _usage: Usage,
 }
 
 /// An async closure or function that [`Worker::work`](crate::Worker::work) can run in several tasks.

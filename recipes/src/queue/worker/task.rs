@@ -17,7 +17,7 @@ use crate::queue::Job;
 use crate::queue::ack_coalescing::AckCoalescer;
 use crate::queue::handle::{Phase, SessionQueue};
 use crate::queue::monitor::removal;
-use crate::session::{Enclosing, Running, Work};
+use crate::session::{Enclosing, Work};
 use crate::task::Task;
 use crate::telemetry::{Operation, Stage};
 use crate::{Error, LossReason};
@@ -49,23 +49,14 @@ pub(super) struct Tasks {
 }
 
 impl Tasks {
-    /// Makes the session's shutdown wait for the caller.
-    fn register(&self, is_nested: bool) -> Result<Running, Error> {
+    /// Runs one handler at a time until the shutdown.
+    pub(super) async fn work(self: Arc<Self>, slot: usize) -> Result<(), Error> {
         let work = Work {
             name: self.queue.name().into(),
             grace: self.grace.saturating_add(RELEASE_TIME),
             is_guard: false,
         };
-        self.queue
-            .inner
-            .session()
-            .shutdown
-            .register(work, is_nested)
-    }
-
-    /// Runs one handler at a time until the shutdown.
-    pub(super) async fn work(self: Arc<Self>, slot: usize) -> Result<(), Error> {
-        let _running = self.register(false)?;
+        let running = Arc::new(self.queue.inner.session().shutdown.register(work, false)?);
         let mut next = None;
         loop {
             let job = match next.take() {
@@ -81,6 +72,7 @@ impl Tasks {
                 phase: self.phase.clone(),
                 enclosing: self.enclosing.clone(),
                 has_ended: None,
+                _usage: Arc::new((running.clone(), self.enclosing.usages())),
             };
             if job.phase() != Phase::Running {
                 return job.report_release().await;
@@ -177,14 +169,13 @@ impl Tasks {
     ) -> Result<(), Error> {
         let queue = job.queue().to_owned();
         tracing::warn!(queue, job = %job.id(), "abandoning a handler that has not stopped");
-        let (tasks, running) = (self.clone(), self.register(true));
+        let tasks = self.clone();
         let handlers = self.abandoned.fetch_add(1, Relaxed) + 1;
         tokio::spawn(async move {
             attempt.ended().await;
             tasks.abandoned.fetch_sub(1, Relaxed);
             let verdict = attempt.verdict(&job).await;
             tasks.report(&job, verdict, None, operation).await;
-            drop(running);
         });
         if handlers <= ABANDONED_MAX.max(self.concurrency) {
             return Ok(());
