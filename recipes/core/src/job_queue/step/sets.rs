@@ -91,10 +91,16 @@ impl<R: Rules> Planner<'_, R> {
         named: &Named,
     ) -> bool {
         let set = tags(job).after;
+        // Dead parts can be left over from the release. A later part would have opened the set.
+        let has_later_parts = || {
+            let (parts, dead) = view.parts(set);
+            let seen = if R::HAS_OUTCOMES { dead } else { 0 };
+            parts > seen || view.find(&self.keys.open_set(set)).is_some()
+        };
         R::HAS_PIPELINES
             && set != 0
             && view.find(&self.keys.waiting(holder)).is_none()
-            && (named.contains_key(&set) || self.has_begun(view, set))
+            && (named.contains_key(&set) || has_later_parts())
     }
 
     /// Adds the set of a new job to `named`. Fails if a waiting job could start too early.

@@ -108,6 +108,18 @@ fn a_repeated_batch_reruns_nothing_and_leaves_only_its_records() {
 }
 
 #[test]
+fn a_dead_part_does_not_make_a_repeated_waiting_job_run_again() {
+    let (mut world, mut step) = (unique(), batch(&["a"]));
+    step.push[1].allows_dead_parts = true;
+    world.step(step.clone());
+    let running = world.take(9);
+    world.step(fail_fatally(&running));
+    assert_eq!(world.drain(0), ["waiter"]);
+    step.push.remove(0);
+    assert_eq!(world.step(step).result.duplicates.len(), 1);
+}
+
+#[test]
 fn a_half_pushed_batch_completes() {
     let (mut world, mut half) = (unique(), batch(&["a", "b"]));
     half.push.truncate(1);
