@@ -53,6 +53,9 @@ const SHOWN_PATH_MAX: usize = 150;
 ///
 /// # Errors
 /// As [`BatonBuilder::from_env`].
+///
+/// # Panics
+/// As [`BatonBuilder::build`].
 pub fn connect() -> Result<Baton, Error> {
     BatonBuilder::from_env().map(BatonBuilder::build)
 }

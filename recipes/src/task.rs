@@ -4,8 +4,9 @@ use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use futures_util::FutureExt;
-use tokio::sync::oneshot;
-use tokio::task::AbortHandle;
+use tokio::runtime::Handle;
+use tokio::sync::{oneshot, watch};
+use tokio::task::{AbortHandle, JoinHandle};
 
 use crate::Error;
 use crate::LossReason;
@@ -24,6 +25,35 @@ pub(crate) async fn run_detached<T: Send + 'static, E: From<Error> + Send + 'sta
     receiver
         .await
         .unwrap_or_else(|_| Err(Error::lost(LossReason::Closed).into()))
+}
+
+/// Returns a copy of `source` for the application, and the task that updates it. A borrow of a
+/// `watch` value blocks its sender, which therefore must not be the handle's thread.
+#[allow(clippy::disallowed_methods, reason = "a simulation sends directly")]
+pub(crate) fn mirror<T: Clone + Send + Sync + 'static>(
+    runtime: &Handle,
+    mut source: watch::Receiver<T>,
+) -> (watch::Receiver<T>, JoinHandle<()>) {
+    let (sender, copy) = watch::channel(source.borrow_and_update().clone());
+    let task = runtime.spawn(async move {
+        loop {
+            let has_changed = tokio::select! {
+                biased;
+                () = sender.closed() => false,
+                changed = source.changed() => changed.is_ok(),
+            };
+            if !has_changed {
+                return;
+            }
+            let (sender, value) = (sender.clone(), source.borrow_and_update().clone());
+            let send = move || drop(sender.send_replace(value));
+            match baton_client::simulation::time() {
+                Some(_) => send(),
+                None => drop(tokio::task::spawn_blocking(send).await),
+            }
+        }
+    });
+    (copy, task)
 }
 
 /// A task that is aborted on drop.

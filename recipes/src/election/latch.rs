@@ -11,6 +11,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{Election, Leadership};
 use crate::session::HealthReporter;
+use crate::task::mirror;
 use crate::{Error, Grant, LossReason};
 
 /// Bounds of the retry delay, to which up to as much jitter is added.
@@ -19,6 +20,8 @@ const RETRY_MAX: Duration = Duration::from_millis(2500);
 
 /// Time after which a waiting candidate would have noticed a name collision.
 const ACCEPTED_AFTER: Duration = Duration::from_secs(4);
+
+const MIRROR_TIMEOUT: Duration = Duration::from_secs(1);
 
 fn is_retried(error: &Error) -> bool {
     match error {
@@ -41,6 +44,7 @@ impl Election {
     /// [stop timeout](crate::BatonBuilder::leader_stop_timeout).
     pub fn latch(&self, value: impl AsRef<[u8]>) -> LeaderLatch {
         let (publisher, current) = watch::channel(None);
+        let (changes, mirroring) = mirror(self.baton.context().runtime(), current.clone());
         let (finish, result) = watch::channel(None);
         let (stop, stopped) = oneshot::channel();
         let (election, value) = (self.clone(), value.as_ref().to_vec());
@@ -52,19 +56,22 @@ impl Election {
                 _ = stopped => None,
                 result = election.keep_running(value, publisher.clone(), health.clone()) => Some(result),
             };
-            match &result {
-                Some(Ok(())) => {}
-                Some(Err(error)) => {
-                    tracing::warn!(name = %election.name, "the leader latch has ended: {error}");
-                    health.fail(error.clone());
-                }
-                None => election.withdrawn().await,
+            if let Some(Err(error)) = &result {
+                tracing::warn!(name = %election.name, "the leader latch has ended: {error}");
+                health.fail(error.clone());
+            }
+            // The release starts when the mirror has dropped its grant, which a borrow can delay.
+            drop(publisher);
+            let _ = timeout(MIRROR_TIMEOUT, mirroring).await;
+            if result.is_none() {
+                election.withdrawn().await;
             }
             drop(health);
             finish.send_replace(Some(result.unwrap_or(Ok(()))));
         });
         LeaderLatch {
             current,
+            changes,
             result,
             stop,
             _health,
@@ -149,6 +156,7 @@ impl Drop for Published {
 #[derive(Debug)]
 pub struct LeaderLatch {
     current: watch::Receiver<Option<Grant>>,
+    changes: watch::Receiver<Option<Grant>>,
     result: watch::Receiver<Option<Result<(), Error>>>,
     /// Dropping this ends the task.
     stop: oneshot::Sender<()>,
@@ -170,9 +178,9 @@ impl LeaderLatch {
     }
 
     /// Returns a receiver of the leadership, which is `None` while this candidate does not lead. It closes when the latch ends.
-    /// Borrow the value only briefly, because a borrow blocks the handle's thread.
+    /// A borrow of the value counts as a clone of the grant.
     pub fn changes(&self) -> watch::Receiver<Option<Grant>> {
-        self.current.clone()
+        self.changes.clone()
     }
 
     /// Waits until the latch has ended, and returns `Ok` after a shutdown. Cancel safe.

@@ -9,8 +9,10 @@ use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
 use baton_client::{Client, Error as ClientError};
+use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
 
+use crate::task::mirror;
 use crate::{Baton, Error, LossReason};
 use keeper::{Command, Keeper};
 
@@ -22,7 +24,8 @@ pub(crate) struct Presence<C> {
     key: String,
     commands: mpsc::UnboundedSender<Command<C>>,
     /// The wrapper keeps the public guards unwind safe. Only the keeper's task writes the value.
-    listing: AssertUnwindSafe<watch::Receiver<Listing>>,
+    /// The state, and the runtime that mirrors it.
+    listing: AssertUnwindSafe<(watch::Receiver<Listing>, Handle)>,
 }
 
 impl<C> Clone for Presence<C> {
@@ -48,7 +51,7 @@ impl<C: Content> Presence<C> {
         let running = baton.delay_shutdown().map_err(|error| error.naming(&key))?;
         let (commands, receiver) = mpsc::unbounded_channel();
         let (keeper, listing) = Keeper::new(baton, client.clone(), key.clone(), what, content, ttl);
-        let listing = AssertUnwindSafe(listing);
+        let listing = AssertUnwindSafe((listing, baton.context().runtime().clone()));
         let presence = Self {
             key,
             commands,
@@ -61,7 +64,8 @@ impl<C: Content> Presence<C> {
     }
 
     pub(crate) fn listing(&self) -> watch::Receiver<Listing> {
-        self.listing.0.clone()
+        let (listing, runtime) = &self.listing.0;
+        mirror(runtime, listing.clone()).0
     }
 
     /// Changes the key's value, even if the returned future is never polled.

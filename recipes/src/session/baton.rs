@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use baton_client::Client;
+use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -71,6 +72,10 @@ pub(crate) struct Context {
 pub(crate) type ShutdownDelay = watch::Receiver<()>;
 
 impl Context {
+    pub(crate) fn runtime(&self) -> &Handle {
+        &self.thread.runtime
+    }
+
     pub(crate) fn close_timeout(&self) -> Duration {
         self.options.close_timeout
     }

@@ -73,7 +73,8 @@ impl Baton {
             return Err(Error::lost(reason));
         }
         let (safe, left) = (shared.ttl - shared.margin, session.remaining());
-        if matches!(*session.state().borrow(), SessionState::Jeopardy { .. }) && left < safe / 2 {
+        if matches!(*session.own_state().borrow(), SessionState::Jeopardy { .. }) && left < safe / 2
+        {
             return Err(unavailable(self.client(), safe - left).into());
         }
         self.context().thread.failures.first().map_or(Ok(()), Err)

@@ -28,6 +28,7 @@ use baton_client::Client;
 use tokio::sync::{oneshot, watch};
 
 use crate::Error;
+use crate::task::mirror;
 
 pub use baton::Baton;
 pub(crate) use baton::{ShutdownDelay, ok_if_closed};
@@ -78,7 +79,7 @@ impl fmt::Debug for Session {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Session")
             .field("id", &format_args!("{}", self.id()))
-            .field("state", &*self.state().borrow())
+            .field("state", &*self.own_state().borrow())
             .finish_non_exhaustive()
     }
 }
@@ -106,8 +107,12 @@ impl Session {
     /// Returns a receiver of the session's state. To check whether the session is alive *now*, call [`is_alive`](Self::is_alive),
     /// which reads the clock. Once the session is [suspended](BatonBuilder::grace), existing
     /// receivers report `Lost` permanently. If it resumes, call this again for a new receiver.
-    /// Borrow the value only briefly, because a borrow blocks the handle's thread.
     pub fn state(&self) -> watch::Receiver<SessionState> {
+        mirror(self.shared().context.runtime(), self.own_state()).0
+    }
+
+    /// Like [`state`](Self::state), for the library, which borrows the value only briefly.
+    pub(crate) fn own_state(&self) -> watch::Receiver<SessionState> {
         self.shared().period().state.subscribe()
     }
 

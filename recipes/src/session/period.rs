@@ -65,10 +65,6 @@ impl Expiry for Period {
     /// Ends the period at its deadline. The keep-alive task then ends or suspends the session.
     fn expire(&self) -> Option<LossReason> {
         self.loss()?;
-        // Without the write lock, because a caller that reacts to this state may have borrowed it.
-        if let SessionState::Lost(reason) = *self.state.borrow() {
-            return Some(reason);
-        }
         let mut loss = None;
         self.state.send_if_modified(|state| match *state {
             SessionState::Safe { until } | SessionState::Jeopardy { until } => {

@@ -113,7 +113,7 @@ impl Term {
             self.handler.enclosing.clone(),
         );
         let mut enclosing_lost = std::pin::pin!(enclosing.lost());
-        let (mut lost, mut state, mut alarm) = (session.lost(), session.state(), Alarm::new());
+        let (mut lost, mut state, mut alarm) = (session.lost(), session.own_state(), Alarm::new());
         let mut shutdown = std::pin::pin!(shutdown.fuse());
         let mut sync = self.membership.clone().sync(0).boxed();
         let mut write = Fuse::terminated();
@@ -240,7 +240,7 @@ impl Term {
 
     /// Returns the session's state, with the earlier of its deadline and that of the last sync.
     fn state(&self) -> SessionState {
-        let mut state = *self.membership.session.state().borrow();
+        let mut state = *self.membership.session.own_state().borrow();
         if let SessionState::Safe { until } | SessionState::Jeopardy { until } = &mut state {
             *until = self.synced_until.min(*until);
         }

@@ -46,6 +46,19 @@ on_both! {
         baton.health().await.unwrap();
     }
 
+    #[allow(clippy::await_holding_invalid_type, clippy::await_holding_lock)]
+    async fn a_borrowed_state_or_leadership_does_not_block_the_handle(server: Server) {
+        let baton = Baton::builder(&server.client).close_timeout(Duration::ZERO).build();
+        let latch = baton.election("e").latch("");
+        let mut changes = latch.changes();
+        let _leadership = changes.wait_for(Option::is_some).await.unwrap();
+        let state = baton.session().await.unwrap().state();
+        let _state = state.borrow();
+        baton.shutdown().await.unwrap();
+        latch.ended().await.unwrap();
+        assert!(!latch.is_leader());
+    }
+
     async fn a_status_lists_an_older_candidate_of_the_leaders_session(server: Server) {
         let first = server.long_handle().await.election("e").campaign("").await.unwrap();
         let election = server.long_handle().await.election("e");
