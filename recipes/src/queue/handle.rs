@@ -238,6 +238,14 @@ impl SessionQueue {
         name_queue(error, self.inner.session.client(), self.name())
     }
 
+    /// Resolves when this is the queue of a worker that claims no more jobs.
+    pub(super) async fn draining(&self) {
+        match self.worker.clone() {
+            Some(mut phase) => drop(phase.wait_for(|phase| *phase != Phase::Running).await),
+            None => std::future::pending().await,
+        }
+    }
+
     /// Runs `work` to completion on the handle's thread, even if the caller is cancelled and its
     /// runtime stays idle. The result is then dropped, which releases its jobs.
     pub(super) async fn detach<T: Send + 'static>(

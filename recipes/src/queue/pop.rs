@@ -100,8 +100,12 @@ impl SessionQueue {
         let (cancel, cancelled) = oneshot::channel();
         let _cancel = CancelOnDrop(self.inner.session(), Some(cancel));
         let queue = self.clone();
-        self.detach(async move { queue.wait_on_server(limit, cancelled).await })
-            .await
+        let waiting = async move { queue.wait_on_server(limit, cancelled).await };
+        match self.detach(waiting).await? {
+            // The worker is draining, and its task drops this future.
+            jobs if jobs.is_empty() => pending().await,
+            jobs => Ok(jobs),
+        }
     }
 
     async fn claim_available(&self, limit: usize) -> Result<Vec<Job>, Error> {
@@ -118,12 +122,20 @@ impl SessionQueue {
         Ok(self.detach(claiming).await?.0)
     }
 
-    /// Waits for jobs until the caller cancels. A session has one position in the wait queue, so its callers take turns.
+    /// Waits for jobs until the caller cancels or its worker drains, which may be on an idle
+    /// runtime. A session has one position in the wait queue, so its callers take turns.
     async fn wait_on_server(
         &self,
         limit: usize,
-        mut cancelled: oneshot::Receiver<Cleanup>,
+        mut caller: oneshot::Receiver<Cleanup>,
     ) -> Result<Vec<Job>, Error> {
+        let mut cancelled = Box::pin(async move {
+            tokio::select! {
+                biased;
+                cleanup = &mut caller => cleanup.ok(),
+                () = self.draining() => Some(self.inner.session().cleanup()),
+            }
+        });
         let (turns, mut cleanup) = (&self.inner.turns, None);
         let mut turn = turns.try_acquire().ok();
         let mut backoff = Backoff::new();

@@ -27,27 +27,6 @@ async fn run_program(endpoint: &str, program: impl FnOnce(Baton) + Send + 'stati
 }
 
 on_both! {
-    async fn a_cancelled_pop_leaves_no_waiter_while_its_runtime_is_idle(server: Server) {
-        let line = crate::queue_support::WAIT_QUEUE;
-        let outer = tokio::runtime::Handle::current();
-        run_program(&server.cluster.urls()[0], move |baton| {
-            let (runtime, queue) = (runtime(), baton.queue("mail").unwrap());
-            let has_waiters = async |count| {
-                while baton.client().get(baton_client::Get::prefix(line)).await.unwrap().count != count {
-                    baton_test_cluster::process::poll_again().await;
-                }
-            };
-            runtime.block_on(async {
-                tokio::select! {
-                    job = queue.pop() => panic!("{job:?}"),
-                    () = has_waiters(1) => {}
-                }
-            });
-            outer.block_on(has_waiters(0));
-        })
-        .await;
-    }
-
     async fn a_lock_and_a_job_stay_held_while_their_runtime_is_idle(server: Server) {
         run_program(&server.cluster.urls()[0], |baton| {
             let (runtime, queue) = (runtime(), baton.queue("q").unwrap());
@@ -95,4 +74,31 @@ on_both! {
         })
         .await;
     }
+}
+
+#[test]
+fn a_cancelled_pop_or_worker_leaves_no_waiter_while_its_runtime_is_idle() {
+    crate::server_pool::run_test(crate::support::baton(), async |server| {
+        let outer = tokio::runtime::Handle::current();
+        run_program(&server.cluster.urls()[0], move |baton| {
+            let (runtime, queue) = (runtime(), baton.queue("mail").unwrap());
+            let line = baton_client::Get::prefix(crate::queue_support::WAIT_QUEUE);
+            let has_waiters = async |count: i64| {
+                while baton.client().get(line.clone()).await.unwrap().count != count {
+                    baton_test_cluster::process::poll_again().await;
+                }
+            };
+            for is_worker in [false, true] {
+                runtime.block_on(async {
+                    tokio::select! {
+                        job = queue.pop(), if !is_worker => panic!("{job:?}"),
+                        ended = queue.worker().work(async |_| Ok(())), if is_worker => panic!("{ended:?}"),
+                        () = has_waiters(1) => {}
+                    }
+                });
+                outer.block_on(has_waiters(0));
+            }
+        })
+        .await;
+    });
 }

@@ -28,6 +28,7 @@ use self::task::{Handler, Observer, Tasks};
 use super::ack_coalescing::AckCoalescer;
 use super::handle::{Phase, Queue};
 use super::job::Job;
+use crate::hold::Usage;
 use crate::retry::Backoff;
 use crate::session::{Enclosing, ok_if_closed};
 use crate::signals;
@@ -263,9 +264,19 @@ impl Worker {
         let shutdown = or_signal(self.until.clone(), signals.clone(), 1).shared();
         let cutoff = or_signal(self.cutoff.clone(), signals, 2).shared();
         let (baton, mut backoff, abandoned) = (&first.baton, Backoff::new(), Arc::default());
+        // Taken now, because a hold that is ending has none to give.
+        let usages = Arc::new(Enclosing::current().usages());
         loop {
             let control = Control(watch::Sender::new(Phase::Running));
-            let tasks = |session| self.tasks(session, &handler, control.0.subscribe(), &abandoned);
+            let tasks = |session| {
+                self.tasks(
+                    session,
+                    &handler,
+                    control.0.subscribe(),
+                    &abandoned,
+                    &usages,
+                )
+            };
             let tasks = tokio::select! {
                 biased;
                 tasks = Box::pin(baton.persist(tasks)) => Arc::new(tasks?),
@@ -291,6 +302,7 @@ impl Worker {
         handler: &Handler,
         phase: watch::Receiver<Phase>,
         abandoned: &Arc<AtomicUsize>,
+        usages: &Arc<Vec<Usage>>,
     ) -> Result<Tasks, Error> {
         let enclosing = Enclosing::current();
         enclosing.check()?;
@@ -303,6 +315,7 @@ impl Worker {
         Ok(Tasks {
             handler: handler.clone(),
             abandoned: abandoned.clone(),
+            usages: Arc::downgrade(usages),
             queue: queues[0].0.clone(),
             sources: Sources::new(queues, self.concurrency),
             isolation: Isolation::new(self.concurrency),

@@ -1,7 +1,7 @@
 //! The tasks of a running worker. Each claims a job, runs the handler and reports the outcome, until the shutdown.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -13,6 +13,7 @@ use super::handler::{ActiveJob, Handling, Settled, Verdict};
 use super::isolation::{Isolation, Slot};
 use super::outcome::settle;
 use super::sources::Sources;
+use crate::hold::Usage;
 use crate::queue::Job;
 use crate::queue::ack_coalescing::AckCoalescer;
 use crate::queue::handle::{Phase, SessionQueue};
@@ -44,6 +45,8 @@ pub(super) struct Tasks {
     pub acks: AckCoalescer,
     pub phase: watch::Receiver<Phase>,
     pub enclosing: Enclosing,
+    /// Delays the release of the enclosing holds. The worker's future and its jobs own it.
+    pub usages: Weak<Vec<Usage>>,
     /// Number of handlers that have outlived their stop timeout and still run, across sessions.
     pub abandoned: Arc<AtomicUsize>,
 }
@@ -63,7 +66,7 @@ impl Tasks {
                 Some(job) => job,
                 None => tokio::select! {
                     biased;
-                    () = self.draining() => return Ok(()),
+                    () = self.queue.draining() => return Ok(()),
                     job = self.isolation.claim(slot, || self.sources.pop()) => job?,
                 },
             };
@@ -72,7 +75,7 @@ impl Tasks {
                 phase: self.phase.clone(),
                 enclosing: self.enclosing.clone(),
                 has_ended: None,
-                _usage: Arc::new((running.clone(), self.enclosing.usages())),
+                _usage: Arc::new((running.clone(), self.usages.upgrade())),
             };
             if job.phase() != Phase::Running {
                 return job.report_release().await;
@@ -97,11 +100,6 @@ impl Tasks {
         }
     }
 
-    async fn draining(&self) {
-        let mut phase = self.phase.clone();
-        let _ = phase.wait_for(|phase| *phase != Phase::Running).await;
-    }
-
     /// Runs a suspect in isolation, unless the server takes it back first.
     async fn run_alone(self: &Arc<Self>, slot: usize, job: &ActiveJob) -> Result<(), Error> {
         let alone = async {
@@ -112,7 +110,7 @@ impl Tasks {
         };
         let suspect = tokio::select! {
             biased;
-            () = self.draining() => return job.report_release().await,
+            () = self.queue.draining() => return job.report_release().await,
             suspect = alone => suspect,
             // Not `job.lost()`, which would start the job's time limit.
             () = removal(&job.claim) => {
