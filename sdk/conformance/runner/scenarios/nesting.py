@@ -29,11 +29,16 @@ async def _first_work(command: Command) -> Work:
 
 
 async def _lose(t: Trial, outer: Work, lock: str, *, forced: bool) -> None:
-    """Force-releases `outer`, or revokes the session of the last entry in the wait queue of `lock`."""
+    """Force-releases `outer`, or revokes its session: a shard worker's, or that of the last entry in the wait queue of `lock`."""
     outer.span.evicted = True
     if not forced:
         t.log("revoking the session")
-        await t.api.call("/v3/lease/revoke", {"ID": (await t.places(lock))[-1]["session"]})
+        # A shard worker of the Rust library has a session of its own.
+        if group := outer.command.fields.get("group"):
+            entries = (await t.api.call("/v1/shards/get", {"group": group}))["workers"]
+        else:
+            entries = await t.places(lock)
+        await t.api.call("/v3/lease/revoke", {"ID": entries[-1]["session"]})
     elif queue := outer.command.fields.get("queue"):
         (claimed,) = (await t.api.call("/v1/queue/jobs", {"queue": queue, "state": "CLAIMED"}))["jobs"]
         await t.api.call("/v1/queue/cancel", {"queue": queue, "ids": [claimed["job"]["id"]]})

@@ -72,7 +72,7 @@ async def close_times_out(t: Trial) -> None:
     name, timeout = t.name("lock"), t.ttl + 2
     driver = await t.driver(ttl=t.ttl, env={"BATON_CLOSE_TIMEOUT": f"{timeout}s"})
     bare = await _hold_bare(t, driver)
-    work = await driver.hold(name)
+    work = await driver.hold(name, nests=t.language.awaits_work)
     rival = await t.rival(name)
     closing = driver.send("close")
     waited = (await work.signalled()).received - closing.sent
@@ -81,16 +81,14 @@ async def close_times_out(t: Trial) -> None:
     await work.expect_lost("after the close timeout")
     await bare.expect_over("after the close timeout")
     await t.expect_tokens(bare.span.resource, [bare.token], "right after the close timeout")
-    await t.expect_tokens(name, [work.token, rival.token], "right after the close timeout")
     if t.language.awaits_work:
-        t.notes.append("renews a hold until its work has stopped")
+        t.notes.append("drops the block, and renews the bare hold until it is released")
         await asyncio.sleep(t.ttl + VIGIL)
-        expect(not rival.span, "the lock expired under a running block")
-        await work.leave("Lost")
-        await rival.granted()
+        await t.expect_tokens(bare.span.resource, [bare.token], "one TTL after the close timeout")
     else:
-        await rival.granted()
-        await work.leave("Lost")
+        await t.expect_tokens(name, [work.token, rival.token], "right after the close timeout")
+    await rival.granted()
+    await work.leave("Lost")
 
 
 @case(29, seconds=2)
