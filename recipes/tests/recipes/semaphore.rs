@@ -104,7 +104,7 @@ on_both! {
         }
         assert!(matches!(semaphore(&baton, 1).acquire_many(0).await, Err(Error::Invalid(_))));
         let error = semaphore(&baton, 1).try_acquire_many(2).await.unwrap_err();
-        assert!(error.to_string().contains("its limit is 1"), "{error}");
+        assert!(error.to_string().contains("the semaphore's limit is 1"), "{error}");
         assert_eq!(server.count(WAIT_QUEUE).await, 0);
     }
 }

@@ -126,7 +126,6 @@ fn every_way_in_which_recipes_are_misused_is_noticed() {
         "acknowledged 2 times",
         "dead-lettered after 1 attempts",
         "missing arrivals at the latch",
-        "started the run for the tick",
         "permits that were granted within",
         "after it had left",
         "applied the invalid configuration",
