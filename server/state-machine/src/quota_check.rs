@@ -1,6 +1,7 @@
 //! Applies changes to the [quotas](crate::quotas) and checks writes against them.
 //!
 //! A write is refused if its net effect increases the keys or bytes of a quota, and leaves them above the limit.
+//! Follow-ups do not count, so that a pipeline cannot use up the room of other writes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +13,9 @@ use bytes::Bytes;
 
 use crate::applied::Changes;
 use crate::prefixes::prefixes_of;
-use crate::quota_usage::{QUOTA_METADATA_LEVEL, QuotaExceeded, Resource, Usage};
+use crate::quota_usage::{
+    QUOTA_FOLLOW_UPS_LEVEL, QUOTA_METADATA_LEVEL, QuotaExceeded, Resource, Usage, is_follow_up,
+};
 use crate::quotas::{QUOTAS_MAX, Quotas, value_len};
 use crate::txn::{Branches, taken};
 use crate::{ApplyError, Effect, KeyRange, Response, State};
@@ -72,18 +75,21 @@ impl State {
         writes.check()
     }
 
-    /// Checks that the quotas on `prefix` have room for `added` more keys.
-    pub(crate) fn check_key_quotas(&self, prefix: &[u8], added: u64) -> Result<(), ApplyError> {
+    /// Checks that the quotas on `prefix` have room for this many more keys and bytes.
+    pub(crate) fn check_room(
+        &self,
+        prefix: &[u8],
+        keys: u64,
+        bytes: u64,
+    ) -> Result<(), ApplyError> {
         let quotas = prefixes_of(&self.quotas.by_prefix, prefix);
         let usage_after = quotas.map(|(prefix, quota)| {
-            let keys = quota.usage.keys.saturating_add(added);
-            (
-                prefix,
-                Usage {
-                    keys,
-                    ..quota.usage
-                },
-            )
+            let usage = Usage {
+                keys: quota.usage.keys.saturating_add(keys),
+                bytes: quota.usage.bytes.saturating_add(bytes),
+                data_bytes: quota.usage.data_bytes.saturating_add(bytes),
+            };
+            (prefix, usage)
         });
         Writes::new(self).check_limits(&usage_after.collect())
     }
@@ -187,6 +193,8 @@ impl<'a> Writes<'a> {
     }
 
     fn check_limits(&self, usage_after: &BTreeMap<&Bytes, Usage>) -> Result<(), ApplyError> {
+        // A client must not escape the quota by writing keys that look like follow-ups.
+        let spares_follow_ups = !self.puts.keys().any(|key| is_follow_up(key));
         // Of nested quotas, report the innermost.
         for (&prefix, after) in usage_after.iter().rev() {
             let quota = &self.state.quotas.by_prefix[prefix];
@@ -197,11 +205,29 @@ impl<'a> Writes<'a> {
                     true => (before.bytes, after.bytes),
                     false => (before.data_bytes, after.data_bytes),
                 };
-            for (resource, limit, used, after) in [
-                (Resource::Keys, limits.max_keys, before.keys, after.keys),
-                (Resource::Bytes, limits.max_bytes, bytes_before, bytes_after),
+            let spared =
+                match spares_follow_ups && self.state.command_level >= QUOTA_FOLLOW_UPS_LEVEL {
+                    true => quota.follow_ups,
+                    false => Usage::default(),
+                };
+            for (resource, limit, used, after, spared) in [
+                (
+                    Resource::Keys,
+                    limits.max_keys,
+                    before.keys,
+                    after.keys,
+                    spared.keys,
+                ),
+                (
+                    Resource::Bytes,
+                    limits.max_bytes,
+                    bytes_before,
+                    bytes_after,
+                    spared.bytes,
+                ),
             ] {
-                if let Some(limit) = limit.filter(|limit| after > used.max(*limit)) {
+                if let Some(limit) = limit.filter(|it| after > used.max(it.saturating_add(spared)))
+                {
                     return Err(ApplyError::QuotaExceeded(Arc::new(QuotaExceeded {
                         prefix: prefix.clone(),
                         resource,

@@ -11,11 +11,14 @@
 use std::fmt;
 use std::ops::{AddAssign, SubAssign};
 
-use baton_recipes_core::job_queue::PREFIX as QUEUES;
+use baton_recipes_core::job_queue::{PREFIX as QUEUES, Tags};
 use bytes::Bytes;
 
 /// First feature level at which metadata counts toward a byte limit.
 pub const QUOTA_METADATA_LEVEL: u32 = 14;
+
+/// First feature level at which follow-ups take no room from other writes.
+pub(crate) const QUOTA_FOLLOW_UPS_LEVEL: u32 = 22;
 
 /// Size up to which a key of a worker, a session or a setting is free, so that an empty queue normally has no usage.
 const FREE_BYTES_MAX: u64 = 256;
@@ -67,6 +70,11 @@ impl SubAssign for Usage {
         self.bytes -= other.bytes;
         self.data_bytes -= other.data_bytes;
     }
+}
+
+/// Whether `key` belongs to a job that an acknowledgement has pushed.
+pub(crate) fn is_follow_up(key: &[u8]) -> bool {
+    key.starts_with(QUEUES.as_bytes()) && Tags::of(key).is_follow_up
 }
 
 fn is_session_key(key: &[u8]) -> bool {

@@ -12,7 +12,7 @@ use prost::Message;
 use crate::entry::KeyEntry;
 use crate::index::Index;
 use crate::prefixes::prefixes_of;
-use crate::quota_usage::Usage;
+use crate::quota_usage::{Usage, is_follow_up};
 use crate::{Event, EventKind, KeyRange, RowChange, rows};
 
 /// Maximum number of quotas of all kinds. It also bounds the number of metric series.
@@ -25,6 +25,8 @@ pub struct StorageQuota {
     pub limits: QuotaLimits,
     /// Current usage, which may exceed limits that were set later.
     pub usage: Usage,
+    /// The part of `usage` that is due to follow-ups.
+    pub follow_ups: Usage,
     /// Number of this member's proposals that the quota has refused since the state was loaded.
     pub rejections: u64,
 }
@@ -32,7 +34,7 @@ pub struct StorageQuota {
 /// Rejections are not part of the replicated state, so equality ignores them.
 impl PartialEq for StorageQuota {
     fn eq(&self, other: &Self) -> bool {
-        (self.limits, self.usage) == (other.limits, other.usage)
+        (self.limits, self.usage, self.follow_ups) == (other.limits, other.usage, other.follow_ups)
     }
 }
 
@@ -95,10 +97,14 @@ impl Quotas {
             (true, Some(limits)) => {
                 // Copy the prefix, which would otherwise pin the buffer of its log entry.
                 let entry = self.by_prefix.entry(Bytes::copy_from_slice(prefix));
-                let quota = entry.or_insert_with(|| StorageQuota {
-                    limits,
-                    usage: count(index, prefix),
-                    rejections: 0,
+                let quota = entry.or_insert_with(|| {
+                    let (usage, follow_ups) = count(index, prefix);
+                    StorageQuota {
+                        limits,
+                        usage,
+                        follow_ups,
+                        rejections: 0,
+                    }
                 });
                 quota.limits = limits;
             }
@@ -118,7 +124,7 @@ impl Quotas {
     /// Counts the usage of all quotas from scratch.
     pub(crate) fn recount(&mut self, index: &Index) {
         for (prefix, quota) in &mut self.by_prefix {
-            quota.usage = count(index, prefix);
+            (quota.usage, quota.follow_ups) = count(index, prefix);
         }
     }
 
@@ -129,11 +135,19 @@ impl Quotas {
         while let Some(len) = rest.and_then(|rest| self.longest_prefix(rest)) {
             let quota = self.by_prefix.get_mut(&key[..len]).expect("just found");
             if event.kind == EventKind::Put {
-                quota.usage += Usage::of(key, event.kv.value.len());
+                let usage = Usage::of(key, event.kv.value.len());
+                quota.usage += usage;
+                if is_follow_up(key) {
+                    quota.follow_ups += usage;
+                }
             }
             if let Some(previous) = &event.previous {
                 let value_len = rows::value_len(key.len(), previous.known(), previous.bytes());
-                quota.usage -= Usage::of(key, value_len);
+                let usage = Usage::of(key, value_len);
+                quota.usage -= usage;
+                if is_follow_up(key) {
+                    quota.follow_ups -= usage;
+                }
             }
             rest = len.checked_sub(1).map(|shorter| &key[..shorter]);
         }
@@ -162,10 +176,15 @@ pub(crate) fn keys_under<'a>(
     entries.take_while(move |entry| entry.key().starts_with(prefix))
 }
 
-fn count(index: &Index, prefix: &Bytes) -> Usage {
-    let mut usage = Usage::default();
+/// Returns the usage under `prefix`, and the part of it that is due to follow-ups.
+fn count(index: &Index, prefix: &Bytes) -> (Usage, Usage) {
+    let (mut all, mut follow_ups) = (Usage::default(), Usage::default());
     for entry in keys_under(index, prefix) {
-        usage += Usage::of(entry.key(), value_len(entry));
+        let usage = Usage::of(entry.key(), value_len(entry));
+        all += usage;
+        if is_follow_up(entry.key()) {
+            follow_ups += usage;
+        }
     }
-    usage
+    (all, follow_ups)
 }

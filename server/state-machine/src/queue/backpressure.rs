@@ -11,6 +11,9 @@
 //! queue that it waits for is. A source does not wait for a target that waits for the source,
 //! directly or through other queues.
 //!
+//! A quota also protects other users of the store. Far beyond it, a target is *overrun*: its holds
+//! are active whatever its follow-ups do, even in a cycle, and their turns depend only on time.
+//!
 //! **Every member runs this code when it applies an entry**, like the planner. The keys are written
 //! without checks: a worker of the target may have no permission for the source, and no limit
 //! must keep a pipeline from draining.
@@ -36,6 +39,16 @@ const TURN_MS: u64 = 5000;
 /// The value of a hold whose turn has been passed on. Progress in the target does not revoke it.
 const PASSED: u64 = 0;
 
+/// The multiple of a quota beyond which a queue is overrun. The minimums leave room for a
+/// recursion that ends by itself.
+const OVERRUN_FACTOR: u64 = 10;
+const OVERRUN_JOBS_MIN: u64 = 10_000;
+const OVERRUN_BYTES_MIN: u64 = 4 << 20;
+
+/// Number of follow-ups up to which a queue is not blamed for the bytes of a quota, which it may
+/// share with other keys.
+const BLAMELESS_JOBS_MAX: u64 = 100;
+
 /// The follow-ups that one acknowledgement has pushed to one queue.
 pub(super) struct Feed<'a> {
     /// ID of the acknowledged job.
@@ -56,10 +69,6 @@ impl Feed<'_> {
         })
         .map(|(_, job)| job)
     }
-}
-
-fn is_immediate(job: &QueuePush) -> bool {
-    job.due == 0 && job.after.is_empty()
 }
 
 /// Counts the follow-ups among `ids` for each tenant.
@@ -87,6 +96,13 @@ struct Target<'a> {
     follow_ups: &'a FollowUps,
     /// The queues with claims, among the target and those that it waits for.
     busy: Vec<Busy<'a>>,
+    is_overrun: bool,
+}
+
+impl Target<'_> {
+    fn is_active(&self, hold: &Hold) -> bool {
+        self.is_overrun || self.follow_ups.waiting(hold.waiting) > 0
+    }
 }
 
 struct Busy<'a> {
@@ -130,8 +146,9 @@ impl<'a> Pressure<'a> {
             })
         };
         let targets = full(source.name()).filter_map(|(name, holds)| {
-            let chain = reachable(name, next);
-            (!chain.contains(source.name())).then(|| Target {
+            let (chain, is_overrun) = (reachable(name, next), state.is_overrun(name));
+            (is_overrun || !chain.contains(source.name())).then(|| Target {
+                is_overrun,
                 name,
                 holds,
                 follow_ups: state.follow_ups(name),
@@ -150,12 +167,7 @@ impl<'a> Pressure<'a> {
 
     /// Returns the first queue that holds back some tenant.
     pub fn target(&self) -> Option<&'a str> {
-        let holds_back = |target: &&Target<'_>| {
-            target
-                .holds
-                .iter()
-                .any(|it| target.follow_ups.waiting(it.waiting) > 0)
-        };
+        let holds_back = |target: &&Target<'_>| target.holds.iter().any(|it| target.is_active(it));
         self.targets.iter().find(holds_back).map(|it| it.name)
     }
 
@@ -167,14 +179,14 @@ impl<'a> Pressure<'a> {
         }
         // One target is enough: its handlers may occupy the workers of the others.
         usize::from(holds.any(|(target, hold)| {
-            if target.busy.is_empty() {
+            if target.busy.is_empty() && !target.is_overrun {
                 return false;
             }
             let is_stuck = |it: &Busy<'_>| it.is_stuck || it.follow_ups.claims(hold.waiting) > 0;
             let key = hold.key(self.source, target.name);
             match self.state.next_turn(&key, self.archive) {
                 PASSED => true,
-                time => time <= self.now && target.busy.iter().any(is_stuck),
+                time => time <= self.now && (target.is_overrun || target.busy.iter().any(is_stuck)),
             }
         }))
     }
@@ -183,7 +195,7 @@ impl<'a> Pressure<'a> {
         self.targets.iter().flat_map(move |target| {
             let bound = |waiting| Hold { tenant, waiting };
             let holds = target.holds.range(bound(0)..=bound(u64::MAX));
-            let active = holds.filter(|it| target.follow_ups.waiting(it.waiting) > 0);
+            let active = holds.filter(move |it| target.is_active(it));
             active.map(move |hold| (target, *hold))
         })
     }
@@ -196,10 +208,7 @@ impl<'a> Pressure<'a> {
 
     /// Whether an acknowledgement adds to a queue that holds back its tenant.
     fn is_fed_by(&self, finish: &QueueFinish) -> bool {
-        let mut steps = finish
-            .follow_ups
-            .iter()
-            .filter(|it| it.push.iter().any(is_immediate));
+        let mut steps = finish.follow_ups.iter();
         let tenant = Tags::of(&finish.id).tenant;
         steps.any(|step| {
             self.active(tenant)
@@ -252,6 +261,22 @@ impl State {
         })
     }
 
+    /// Whether follow-ups have taken a queue far beyond a quota.
+    fn is_overrun(&self, queue: &str) -> bool {
+        let jobs = self.follow_ups(queue).live();
+        let Some(keys) = Keys::new(queue).ok().filter(|_| jobs > BLAMELESS_JOBS_MAX) else {
+            return false;
+        };
+        let overruns = |used: u64, limit: Option<u64>, min: u64| {
+            limit.is_some_and(|limit| used > limit.saturating_mul(OVERRUN_FACTOR).max(min))
+        };
+        let mut quotas = prefixes_of(&self.quotas.by_prefix, keys.root().as_bytes());
+        quotas.any(|(_, it)| {
+            overruns(jobs, it.limits.max_keys, OVERRUN_JOBS_MIN)
+                || overruns(it.usage.bytes, it.limits.max_bytes, OVERRUN_BYTES_MIN)
+        })
+    }
+
     fn next_turn(&self, key: &[u8], archive: &dyn Archive) -> u64 {
         let parse = || {
             str::from_utf8(&self.stored_value(key, archive)?)
@@ -271,9 +296,10 @@ impl State {
             .flat_map(|(target, holds)| {
                 let (is_full, follow_ups) =
                     (self.is_full(target, archive), self.follow_ups(target));
-                let lifted = holds
-                    .iter()
-                    .filter(move |it| !is_full || follow_ups.waiting(it.waiting) == 0);
+                let is_overrun = self.is_overrun(target);
+                let lifted = holds.iter().filter(move |it| {
+                    !is_full || !is_overrun && follow_ups.waiting(it.waiting) == 0
+                });
                 lifted.map(move |hold| hold.key(source, target))
             });
         // The jobs that earlier rules have pushed do not count as follow-ups.
@@ -288,7 +314,7 @@ impl State {
         lifted.chain(earlier).take(PROMOTE_MAX).collect()
     }
 
-    /// Holds back the tenants whose follow-ups have left another queue full.
+    /// Holds back the tenants whose follow-ups have left a queue full.
     pub(super) fn hold_back(
         &mut self,
         source: &Keys,
@@ -298,8 +324,12 @@ impl State {
         changes: &mut Changes,
     ) {
         let (mut is_full, mut turns) = (BTreeMap::new(), Turns::new());
-        for feed in feeds.iter().filter(|it| it.step.queue != source.name()) {
+        for feed in feeds {
             let target = feed.step.queue.as_str();
+            let is_overrun = self.is_overrun(target);
+            if target == source.name() && !is_overrun {
+                continue;
+            }
             if !*is_full
                 .entry(target)
                 .or_insert_with(|| self.is_full(target, archive))
@@ -307,18 +337,15 @@ impl State {
                 continue;
             }
             let tenant = Tags::of(feed.job).tenant;
-            let waiting =
-                feed.added()
-                    .filter(|it| is_immediate(it))
-                    .map(|job| match &*job.tenant {
-                        "" => tenant,
-                        name => Tags::hash(name),
-                    });
+            let waiting = feed.added().map(|job| match &*job.tenant {
+                "" => tenant,
+                name => Tags::hash(name),
+            });
             // The follow-ups may name several tenants. The one with the most drains last.
             let waiting = waiting
                 .map(|tag| (self.follow_ups(target).waiting(tag), tag))
                 .max();
-            if let Some((1.., waiting)) = waiting {
+            if let Some((_, waiting)) = waiting.filter(|it| it.0 > 0 || is_overrun) {
                 let key = Hold { tenant, waiting }.key(source, target);
                 if !self.exists(&key) {
                     turns.insert(key, Some(now.saturating_add(TURN_MS)));
@@ -424,7 +451,7 @@ impl State {
         }
         let (follow_ups, mut first) = (self.follow_ups(keys.name()), Vec::new());
         for (tenant, claimed) in follow_ups_by_tenant(ids.iter()) {
-            if follow_ups.waiting(tenant) == 0 {
+            if follow_ups.waiting(tenant) == 0 && !self.is_overrun(keys.name()) {
                 let holds = self.holds_waiting_for(keys.name(), tenant);
                 turns.extend(holds.map(|(.., key)| (key, None)));
             } else if follow_ups.claims(tenant) == claimed && !is_held(pressure.as_ref(), tenant) {

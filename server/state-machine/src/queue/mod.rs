@@ -153,7 +153,10 @@ impl State {
             let (served, finishes) = (planner.deliveries().len(), !plan.result.finished.is_empty());
             if step.remaining > 0 && plan.events.contains(&JobEvent::Pushed) {
                 let added = step.remaining.saturating_add(plan.events.len() as u64);
-                self.check_key_quotas(planner.keys().root().as_bytes(), added)?;
+                // The jobs of later steps are assumed to be as large as these.
+                let each = step::stored_bytes(step, 0) / step.push.len() as u64;
+                let prefix = planner.keys().root().as_bytes();
+                self.check_room(prefix, added, added.saturating_mul(each))?;
             }
             let outcome = match plan.completions.is_empty() {
                 true => self.run_plan(caller, &plan, archive, changes),

@@ -147,6 +147,41 @@ fn a_quota_holds_back_the_source() {
 }
 
 #[test]
+fn follow_ups_leave_the_quota_of_direct_pushes() {
+    let mut world = world();
+    world.level = RULES_LEVEL;
+    world.limit_jobs(&keys_of(1), 1);
+    world.overfill(0, 1);
+    let direct = in_queue(1, push([job("direct")]));
+    world.step(direct.clone());
+    assert!(world.apply(direct).outcome.is_err());
+}
+
+#[test]
+fn delayed_follow_ups_hold_back_their_tenant_once_they_wait() {
+    let delayed = QueuePush {
+        due: NOW + 1,
+        ..job("soon")
+    };
+    let mut world = fed(delayed.clone());
+    world.step_after(1, in_queue(1, step()));
+    let running = world.take_from(0, 1, 1);
+    world.step(world.feed(&running[0], [0, 1], delayed));
+    assert_eq!(world.take_from(0, 1, 9), []);
+}
+
+#[test]
+fn a_queue_that_overruns_its_quota_gets_only_turns_even_if_it_feeds_itself() {
+    let mut world = world();
+    world.limit_queue(&keys_of(0), None, Some(1000));
+    let running = world.start(0, "");
+    let follow_ups = in_queue(0, push(vec![job(&"x".repeat(42_000)); 110]));
+    world.step(in_queue(0, acknowledge(&running, vec![follow_ups])));
+    let claims = [0, TURN_MS].map(|it| world.take_from(0, it, 9).len());
+    assert_eq!(claims, [0, 1]);
+}
+
+#[test]
 fn the_step_that_makes_room_wakes_the_source() {
     let mut world = overfilled();
     let jobs = world.take_from(1, 0, 3);

@@ -205,13 +205,18 @@ impl World {
     }
 
     fn limit_jobs(&mut self, keys: &Keys, jobs: u64) {
+        self.limit_queue(keys, Some(jobs), None);
+    }
+
+    fn limit_queue(&mut self, keys: &Keys, max_keys: Option<u64>, max_bytes: Option<u64>) {
         self.apply(SetQuota {
             subject: Some(QuotaSubject {
                 prefix: bytes(keys.root()),
                 ..QuotaSubject::default()
             }),
             limits: Some(QuotaLimits {
-                max_keys: Some(jobs),
+                max_keys,
+                max_bytes,
                 ..QuotaLimits::default()
             }),
         });

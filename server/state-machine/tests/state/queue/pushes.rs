@@ -75,6 +75,21 @@ fn the_first_step_of_a_list_needs_a_job_quota_for_all_of_it() {
 }
 
 #[test]
+fn the_first_step_of_a_list_needs_a_byte_quota_for_all_of_it() {
+    let mut world = world();
+    world.limit_queue(&keys(), None, Some(2500));
+    let list = |remaining| QueueStep {
+        remaining,
+        ..push([job(&"x".repeat(1000))])
+    };
+    assert!(matches!(
+        world.rejected(list(2)),
+        ApplyError::QuotaExceeded(_)
+    ));
+    assert!(!world.step(list(1)).result.is_full);
+}
+
+#[test]
 fn a_repeated_list_needs_no_room() {
     let mut world = world();
     let mut first = with_remaining(2);
