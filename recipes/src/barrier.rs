@@ -24,12 +24,14 @@ pub struct Barrier {
 }
 
 impl Barrier {
-    pub(crate) fn new(client: &Client, name: impl Into<String>) -> Result<Self, Error> {
+    pub(crate) fn new(client: &Client, name: impl Into<String>) -> Result<Self, crate::Error> {
         let name = name.into();
         if name.is_empty() {
-            return Err(Error::Invalid("barrier name must not be empty".to_owned()));
+            return Err(crate::Error::Invalid(
+                "barrier name must not be empty".to_owned(),
+            ));
         }
-        check_unreserved(&name).map_err(Error::Invalid)?;
+        check_unreserved(&name).map_err(crate::Error::Invalid)?;
         Ok(Self {
             client: client_for(client, Resource::new(Recipe::Barrier, &name)),
             name,

@@ -10,7 +10,7 @@ impl Baton {
     /// # Errors
     /// [`Error::Invalid`] if the name is empty, `baton.recipes`, or under `baton.recipes/`.
     pub fn barrier(&self, name: impl Into<String>) -> Result<Barrier, Error> {
-        Ok(Barrier::new(self.client(), name)?)
+        Barrier::new(self.client(), name)
     }
 
     /// Returns the shard group with this name. Its workers open their own sessions, with this

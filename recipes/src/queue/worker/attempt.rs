@@ -28,6 +28,7 @@ pub(super) struct Attempt {
     /// The handler's task and each clone of its job have a receiver.
     has_ended: watch::Sender<bool>,
     verdict: Option<Verdict>,
+    span: Span,
 }
 
 impl Attempt {
@@ -42,9 +43,10 @@ impl Attempt {
         let handling = async move { handler(own).await };
         let handling = job.enclosing.clone().enclose(holder, Vec::new(), handling);
         Self {
-            handler: tokio::spawn(handling.instrument(span)),
+            handler: tokio::spawn(handling.instrument(span.clone())),
             has_ended,
             verdict: None,
+            span,
         }
     }
 
@@ -68,7 +70,8 @@ impl Attempt {
     }
 
     async fn run(&mut self, job: &ActiveJob) {
-        self.verdict = Some(verdict(job, (&mut self.handler).await));
+        let handled = (&mut self.handler).await;
+        self.verdict = Some(self.span.in_scope(|| verdict(job, handled)));
         if self.has_ended.is_closed() {
             return;
         }
