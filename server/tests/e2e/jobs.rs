@@ -206,7 +206,13 @@ async fn a_batch_that_needs_several_entries_is_validated_first_and_reports_its_p
         json!({"queue": "q", "max_keys": 5}),
     )
     .await;
-    let (_, refused) = try_call(member, "push-all", jobs([6000; 3])).await;
+    assert_eq!(try_call(member, "push-all", jobs([6000; 3])).await.0, 429);
+    assert_eq!(call(member, "stats", json!({})).await, json!({"free": "3"}));
+
+    // A later request of a list is not checked as a whole, but a quota still applies.
+    let mut later = jobs([6000; 3]);
+    later["admitted"] = true.into();
+    let (_, refused) = try_call(member, "push-all", later).await;
     let message = refused["message"].as_str().expect("an error");
     assert!(
         message.contains("the first 2 of 3 jobs were pushed, and the rest were not"),

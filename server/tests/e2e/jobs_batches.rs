@@ -77,12 +77,26 @@ async fn a_bulk_deletion_of_parts_dead_letters_the_waiting_job() {
 async fn a_batch_that_was_purged_as_a_whole_can_be_pushed_again() {
     let fixture = Fixture::of(1).await;
     let member = &fixture.cluster.members[0];
-    call(member, "push", json!({"part_of": "s"})).await;
+    push_batch(member).await;
     call(member, "purge", json!({"set": "s"})).await;
     push_batch(member).await;
     finish_next(member).await;
     finish_next(member).await;
     until_stats(member, json!({"free": "1"})).await;
+}
+
+#[tokio::test]
+async fn a_batch_that_is_purged_while_it_is_pushed_does_not_succeed() {
+    let fixture = Fixture::of(1).await;
+    let member = &fixture.cluster.members[0];
+    for purge in [json!({}), json!({"set": "s"})] {
+        call(member, "push", json!({"part_of": "s"})).await;
+        call(member, "purge", purge).await;
+        let rest = json!({"jobs": [{"after": "s", "allow_empty_set": true}]});
+        call(member, "push-all", rest).await;
+        until_stats(member, json!({"dead": "1"})).await;
+        call(member, "discard", json!({"all": true})).await;
+    }
 }
 
 #[tokio::test]

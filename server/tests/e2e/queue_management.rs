@@ -115,8 +115,8 @@ async fn an_invalid_request_is_rejected_with_its_cause() {
         ("policy", json!({"attempts": 3}), "changes nothing"),
         (
             "policy",
-            json!({"policy": {"attempts": 0}}),
-            "attempts is 0",
+            json!({"policy": {"capacity": 0}}),
+            "capacity is 0",
         ),
         (
             "policy",

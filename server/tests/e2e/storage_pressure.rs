@@ -229,6 +229,15 @@ async fn an_acknowledgement_that_frees_space_commits_in_a_full_store() {
 }
 
 #[tokio::test]
+async fn a_job_can_pass_its_payload_on_in_a_full_store() {
+    let cluster = start(&[KEEP_ALL]).await;
+    let (member, payload) = (&cluster.members[0], "x".repeat(20_000));
+    let mut done = claim_in_a_full_store(member, payload.clone()).await;
+    done["follow_ups"] = json!([{"job": {"text": payload}}]);
+    assert_eq!(queue(member, "acknowledge", done).await, json!({}));
+}
+
+#[tokio::test]
 async fn an_acknowledgement_that_a_full_store_refuses_costs_no_attempt() {
     let cluster = start(&[KEEP_ALL]).await;
     let member = &cluster.members[0];

@@ -59,7 +59,7 @@ scenarios! {
     }
 
     async fn an_invalid_policy_is_rejected(t: Test) {
-        let zero = Policy { attempts: Some(0), ..Policy::default() };
+        let zero = Policy { capacity: Some(0), ..Policy::default() };
         assert_eq!(t.try_call(SetPolicy(zero)).await, Err(Error::Invalid));
     }
 

@@ -9,7 +9,7 @@ use baton_proto::log::command::Op;
 use baton_proto::log::{Command, QueueStep};
 use baton_recipes_core::job_queue::step::stored_bytes;
 use baton_recipes_core::job_queue::{Dir, Keys};
-use baton_recipes_core::priority::Priority;
+use baton_recipes_core::priority::{Priority, SMALL_BYTES};
 use baton_recipes_core::rate_limiter;
 use baton_state_machine::State;
 use bytes::Bytes;
@@ -58,12 +58,19 @@ impl Core {
         for ack in &mut net.finish {
             let payload_len = |dir| self.stale_state().value_len(&keys.key(dir, &ack.id));
             let freed = pair_cost(payload_len(Dir::Job) + payload_len(Dir::Body));
+            // A single follow-up takes the place of its job, even with a little more metadata.
+            let follow_ups: usize = ack.follow_ups.iter().map(|it| it.push.len()).sum();
+            let slack = if follow_ups == 1 {
+                SMALL_BYTES as u64
+            } else {
+                0
+            };
             let alone = QueueStep {
                 queue: step.queue.clone(),
                 finish: vec![ack.clone()],
                 ..QueueStep::default()
             };
-            if stored_bytes(&alone, pair_cost(0)) <= freed {
+            if stored_bytes(&alone, pair_cost(0)) <= freed + slack {
                 ack.follow_ups.clear();
                 ack.results.clear();
             }

@@ -7,10 +7,10 @@ use baton_proto::v1::JobState;
 
 use super::entry::{Entry, sort_for_removal};
 use super::filter::Filter;
-use super::reader::{Reader, key_only, read_each, read_one};
+use super::reader::{Reader, key_only, read_each};
 use super::remove::{BATCH_JOBS, removals, take_batch};
 use super::revival::{Revival, Selection};
-use super::walk::{DeliveryOrder, Walk};
+use super::walk::{DeliveryOrder, Pages, Walk};
 use crate::job_queue::{Dir, Keys, Tags};
 use crate::txn::{delete, nested, put, response, when};
 
@@ -43,7 +43,7 @@ struct Purge {
     keys: Keys,
     filter: Filter,
     /// Reads the open sets that the purge forgets, if any.
-    open_sets: Option<RangeRequest>,
+    open_sets: Option<Pages>,
     walks: VecDeque<Walk>,
     page: Vec<Entry>,
     /// The first walk as it was before `page`.
@@ -96,14 +96,14 @@ impl Bulk {
         let open_sets = forgotten.map(|set| RangeRequest {
             max_create_revision: until,
             ..match set {
-                0 => keys.first(Dir::OpenSet, BATCH_JOBS),
+                0 => keys.all(Dir::OpenSet),
                 set => key_only(keys.open_set(set)),
             }
         });
         Self(Phase::Purging(Box::new(Purge {
             keys,
             filter,
-            open_sets,
+            open_sets: open_sets.map(Pages::new),
             walks,
             page: Vec::new(),
             page_start: None,
@@ -199,12 +199,28 @@ impl Purge {
         )))
     }
 
-    async fn forget_sets<R: Reader>(&self, reader: &R) -> Result<Option<TxnRequest>, R::Error> {
-        let Some(request) = self.open_sets.clone() else {
+    /// A broken set stays open, because its producer may yet push the job that waits for it.
+    async fn forget_sets<R: Reader>(&mut self, reader: &R) -> Result<Option<TxnRequest>, R::Error> {
+        let (keys, Some(pages)) = (&self.keys, &mut self.open_sets) else {
             return Ok(None);
         };
-        let sets = read_one(reader, request).await?.kvs;
-        let ops = sets.iter().map(|set| delete(&set.key));
-        Ok((!sets.is_empty()).then(|| when(Vec::new(), ops.collect())))
+        while let Some(sets) = pages.next(reader, BATCH_JOBS).await? {
+            let marks = sets.iter().map(|set| {
+                let tag = keys.tail(Dir::OpenSet, &set.key).unwrap_or_default();
+                [key_only(
+                    keys.key(Dir::BrokenSet, &String::from_utf8_lossy(tag)),
+                )]
+            });
+            let marks = read_each(reader, marks.collect()).await?;
+            let intact = sets
+                .iter()
+                .zip(marks)
+                .filter(|(_, [mark])| mark.range.kvs.is_empty());
+            let ops: Vec<_> = intact.map(|(set, _)| delete(&set.key)).collect();
+            if !ops.is_empty() {
+                return Ok(Some(when(Vec::new(), ops)));
+            }
+        }
+        Ok(None)
     }
 }

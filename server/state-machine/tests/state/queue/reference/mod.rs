@@ -276,7 +276,8 @@ impl Episode {
             }
         }
         if states.contains(&Available) && states.contains(&Blocked) {
-            self.model.open_sets.clear();
+            let broken = &self.model.broken_sets;
+            self.model.open_sets.retain(|set| broken.contains(set));
         }
     }
 
