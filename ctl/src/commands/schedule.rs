@@ -67,7 +67,7 @@ pub struct Set {
     #[arg(long, value_parser = NonEmptyStringValueParser::new())]
     tenant: Option<String>,
     /// Deduplication key of each job: a tick is skipped while the queue has a job with this key
-    #[arg(long, alias = "key", value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(long, value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
     unique: Option<String>,
     /// Maximum number of attempts of each job [default: that of the worker or of the queue's policy]
     #[arg(long, value_name = "NUMBER", value_parser = value_parser!(u32).range(1..))]
