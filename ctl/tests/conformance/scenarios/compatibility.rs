@@ -113,9 +113,11 @@ pub fn mask_ids(line: &str) -> String {
             _ => word.into(),
         },
     );
-    // The name in a job ID is opaque: a time, a random number and possibly the position in a batch.
+    // The name in a job ID is opaque: a time, a random number, and possibly the position in a
+    // batch and the hash of a key.
     let masked: String = masked.collect();
-    masked.replace("#-#-00000", "#").replace("#-#", "#")
+    let masked = masked.replace("#-#-00000", "#").replace("#-#", "#");
+    masked.replace("#.k#", "#")
 }
 
 scenarios! {
