@@ -29,9 +29,6 @@ pub struct HistoryScan {
     compact_revision: i64,
     after: Option<Bytes>,
     found: Vec<PastEvent>,
-    /// Number of events that `shorten` had to keep beyond its count. Without it, each step of the
-    /// scan of a huge revision would try again.
-    kept_beyond: usize,
     copies: Arena,
 }
 
@@ -53,7 +50,6 @@ impl HistoryScan {
             compact_revision,
             after: None,
             found: Vec::new(),
-            kept_beyond: 0,
             copies: Arena::default(),
         }
     }
@@ -106,19 +102,6 @@ impl HistoryScan {
             }
         });
         self.after.is_none()
-    }
-
-    /// Ends the scan at an earlier revision if it has found over twice `count` events, so that
-    /// `count` and the rest of the last revision remain. Returns the last revision of the scan.
-    pub fn shorten(&mut self, count: usize) -> i64 {
-        if self.found.len() > 2 * (count + self.kept_beyond) {
-            let (_, last, _) = self.found.select_nth_unstable_by_key(count, |it| it.rev);
-            self.to = last.rev.main;
-            self.found.retain(|event| event.rev.main <= self.to);
-            self.found.shrink_to(2 * count);
-            self.kept_beyond = self.found.len() - count;
-        }
-        self.to
     }
 
     /// The events in the order they happened.

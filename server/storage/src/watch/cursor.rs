@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use baton_proto::mvccpb::KeyValue;
 use baton_state_machine::{Archive, EventKind, HistoryScan, KeyRange, PastEvent};
 use batond_base::chaos::{Point, reach};
-use batond_base::memory;
 use batond_base::state_lock::StateLock;
 use batond_base::time_slice::TimeSlice;
 use bytes::Bytes;
@@ -21,10 +20,8 @@ use crate::compactor::{Pin, ReadPins};
 const REVISIONS_MAX: usize = 1000;
 /// Default soft limit on a batch's size in bytes. A revision is never split.
 pub const BATCH_BYTES: usize = 1 << 20;
-/// Memory for the backlogs of all cursors. Large, because every scan visits all keys.
-const BACKLOG_BYTES: u64 = 64 << 20;
-/// Number of events that a scan may keep however many others there are.
-const BACKLOG_EVENTS_MIN: usize = 512;
+/// Maximum number of revisions that one scan covers, at about 80 bytes per event. Large, because every scan visits all keys.
+const SCAN_REVISIONS: i64 = 1_000_000;
 /// Number of previous values read between yields. Each may need a read from a slow disk.
 const READ_MAX: usize = 16;
 /// Number of keys visited per acquisition of the state's lock.
@@ -100,8 +97,6 @@ pub struct Cursor {
     /// The unsent results of a history scan: all matching events from `next` to `backlog_to`.
     backlog: VecDeque<PastEvent>,
     backlog_to: i64,
-    /// See [`History::replays`].
-    replay: Option<Arc<()>>,
     torn: u32,
     batch_bytes: usize,
 }
@@ -119,7 +114,6 @@ impl Cursor {
             to,
             backlog: VecDeque::new(),
             backlog_to: 0,
-            replay: None,
             torn: 0,
             batch_bytes: BATCH_BYTES,
         }
@@ -143,11 +137,7 @@ impl Cursor {
     /// Takes back the last batch. `next` is the [position](Self::next) before that was read.
     pub fn rewind(&mut self, next: i64) {
         self.next = next;
-        self.drop_backlog();
-    }
-
-    fn drop_backlog(&mut self) {
-        (self.backlog, self.replay) = (VecDeque::new(), None);
+        self.backlog = VecDeque::new();
     }
 
     /// Extends the cursor by an interval that the hub announced.
@@ -170,9 +160,6 @@ impl Cursor {
             } else {
                 self.scan(watcher, source).await
             };
-            if self.backlog.is_empty() {
-                self.drop_backlog();
-            }
             match read {
                 Some(read) => return read,
                 None => tokio::task::consume_budget().await,
@@ -218,7 +205,10 @@ impl Cursor {
         reach(Point::WatchScan).await;
         source.state.loaded().require(self.next - 1).await;
         let ring = source.history.ring();
-        let to = (ring.first() - 1).min(self.to).max(self.next);
+        let to = (ring.first() - 1)
+            .min(self.to)
+            .min(self.next.saturating_add(SCAN_REVISIONS))
+            .max(self.next);
         let (key, range_end) = watcher.spec().keys.bounds();
         let range = KeyRange::new(key, range_end);
         let begun = {
@@ -232,15 +222,9 @@ impl Cursor {
             (scan, pin, ring.generation())
         };
         let (mut scan, _pin, generation): (HistoryScan, Pin, u64) = begun;
-        let replays = self.replay.insert(Arc::clone(&source.history.replays));
-        let to = loop {
-            let is_done = scan.step(&source.state.read(), SCAN_KEYS);
-            let to = scan.shorten(backlog_share(Arc::strong_count(replays) - 1));
-            if is_done {
-                break to;
-            }
+        while !scan.step(&source.state.read(), SCAN_KEYS) {
             tokio::task::yield_now().await;
-        };
+        }
         if ring.generation() != generation {
             return None;
         }
@@ -303,11 +287,4 @@ impl Cursor {
         };
         Some(Read::Events(batch))
     }
-}
-
-/// Returns the number of events that each of `replays` concurrent replays may keep.
-fn backlog_share(replays: usize) -> usize {
-    // A scan has up to twice as many between two steps.
-    let events = memory::share(32, BACKLOG_BYTES) as usize / (2 * size_of::<PastEvent>());
-    (events / replays).max(BACKLOG_EVENTS_MIN)
 }

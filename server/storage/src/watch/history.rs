@@ -23,8 +23,6 @@ pub struct History {
     ring: Arc<Ring>,
     read_row: ReadRow,
     pub(super) replay_turns: ReplayTurns,
-    /// Each cursor that is scanning or has a backlog holds a clone, which counts it.
-    pub(super) replays: Arc<()>,
 }
 
 impl fmt::Debug for History {
@@ -40,7 +38,6 @@ impl History {
             ring,
             read_row,
             replay_turns: ReplayTurns::default(),
-            replays: Arc::default(),
         }
     }
 

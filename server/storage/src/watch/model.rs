@@ -481,18 +481,6 @@ async fn replay(member: &Member) -> Read {
     Cursor::new(&watcher, true, -1).read(&watcher, source).await
 }
 
-#[test]
-fn a_shortened_scan_has_all_events_up_to_its_new_end() {
-    let member = member_with_history();
-    let state = member.state.read();
-    let range = baton_state_machine::KeyRange::new("k".into(), Bytes::new());
-    let mut scan = state.begin_history(&range, 2, 101);
-    assert!(scan.step(&state, usize::MAX));
-    let to = scan.shorten(10);
-    let revisions = Vec::from_iter(scan.finish().iter().map(|event| event.rev.main));
-    assert_eq!((to, revisions), (12, Vec::from_iter(2..=12)));
-}
-
 #[tokio::test(start_paused = true)]
 async fn other_tasks_run_between_any_two_replays() {
     let member = member_with_history();
