@@ -109,23 +109,27 @@ impl RequestBody {
             });
         };
         let body = body?;
+        self.finish();
+        Ok(body)
+    }
+
+    fn finish(&mut self) {
         self.incoming = None;
         if let Some(read) = &self.read {
             read.0.store(true, Ordering::Relaxed);
         }
-        Ok(body)
     }
 
     /// Returns the body as a stream of chunks, without a size limit or timeout.
     pub fn into_chunks(self) -> impl Stream<Item = Result<Bytes, BodyError>> {
         stream::unfold(self, |mut body| async {
-            match next(body.incoming.as_mut()?).await {
-                Some(chunk) => Some((chunk, body)),
-                None => {
-                    drop(body.incoming.take());
-                    None
-                }
+            let incoming = body.incoming.as_mut()?;
+            let chunk = next(incoming).await;
+            // A watch can then leave hyper, whose write buffer never shrinks.
+            if chunk.is_none() || incoming.is_end_stream() {
+                body.finish();
             }
+            Some((chunk?, body))
         })
     }
 }
