@@ -8,6 +8,7 @@ use baton_client::pb::range_request::{SortOrder, SortTarget};
 use baton_client::{Client, Compare, Get, Txn, prefix_end};
 use baton_recipes_core::RESERVED;
 use baton_recipes_core::name::escape;
+use baton_recipes_core::session_holds::ended_key;
 use baton_recipes_core::wait_queue::status::{Status, StatusEntry};
 use baton_recipes_core::wait_queue::{election, keys, lock};
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -111,9 +112,21 @@ impl LockStatus {
         let (response, labels) = Labels::read_with(client, txn).await?;
         let revision = revision(response.header.as_ref());
         let mut reads = reads(response);
-        let mut status = Status::of_lock(name.to_string(), reads.next().unwrap_or_default());
-        // A leader deletes its candidate key before it starts work, so any other one is a waiter.
-        status.set_candidates(reads.next().unwrap_or_default(), |_| true);
+        let mut next = || reads.next().unwrap_or_default();
+        let (queue, candidates) = (next(), next());
+        // The key with which a leader has waited has the leader's value, and only a session of this
+        // library deletes that key after its election.
+        let mut may_have_leftover = false;
+        if let Some(leader) = queue.first()
+            && candidates
+                .iter()
+                .any(|it| it.lease == leader.lease && it.value == leader.value)
+        {
+            let sdk_key = client.get(Get::key(ended_key(leader.lease))).await;
+            may_have_leftover = sdk_key.map_or(true, |it| it.kvs.is_empty());
+        }
+        let mut status = Status::of_lock(name.to_string(), queue);
+        status.set_candidates(candidates, |_| !may_have_leftover);
         let entry = |entry: StatusEntry<'_>| {
             let lease = entry.pair.lease;
             let waiter = Waiter {

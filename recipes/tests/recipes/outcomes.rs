@@ -62,7 +62,7 @@ on_both! {
     async fn a_status_lists_an_older_candidate_of_the_leaders_session(server: Server) {
         let first = server.long_handle().await.election("e").campaign("").await.unwrap();
         let election = server.long_handle().await.election("e");
-        let _older = tokio::spawn(election.campaign("").priority(1).into_future());
+        let _older = tokio::spawn(election.campaign("older").priority(1).into_future());
         server.wait_for_count(CANDIDATES, 1).await;
         let leader = crate::support::spawn_waiter(election.campaign("")).await;
         first.resign().await.unwrap();
