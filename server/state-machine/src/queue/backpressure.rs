@@ -302,7 +302,7 @@ impl State {
                 });
                 lifted.map(move |hold| hold.key(source, target))
             });
-        // The jobs that earlier rules have pushed do not count as follow-ups.
+        // A hold of level 21 lasts until its excess, which counts as direct pushes, has drained.
         let earlier = self
             .index
             .directories()
@@ -310,6 +310,11 @@ impl State {
             .get(source)
             .overfilled
             .iter();
+        let has_excess = |keys: Keys| {
+            let capacity = self.queue_policy(&keys, archive).capacity;
+            capacity.is_some_and(|it| self.direct_len(&keys) > it)
+        };
+        let earlier = earlier.filter(|target| !Keys::new(target).is_ok_and(has_excess));
         let earlier = earlier.map(|target| source.key(Dir::Overfilled, target));
         lifted.chain(earlier).take(PROMOTE_MAX).collect()
     }

@@ -63,6 +63,7 @@ trait Executor: Rules {
     fn plan(planner: &Planner<'_, Self>, mut view: QueueView<'_>) -> Option<Plan> {
         if planner.claim().is_some() {
             view = view.under_pressure(planner.step().now);
+            view.is_halted = frozen::halted_by(view.state, view.keys, view.archive).is_some();
         } else if planner.is_upkeep() {
             view.lifted_holds = view.state.lifted_holds(view.keys, view.archive);
         }

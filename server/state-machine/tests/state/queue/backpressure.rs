@@ -330,16 +330,16 @@ fn a_cycle_waits_only_for_a_queue_outside_it() {
 }
 
 #[test]
-fn a_hold_of_level_21_lasts_until_the_first_sweep_at_level_22() {
+fn a_hold_of_level_21_lasts_until_its_excess_has_drained() {
     let mut world = world();
     world.set_capacity(1, 1);
     let running = world.start(0, "");
     world.step(at_level(21, world.feed(&running, [0, 1], job("follow-up"))));
-    assert_eq!(world.held_back_by(0), Some(name(1)));
-    assert_eq!(
-        [21, 22].map(|rules| world.upkeep(0, rules)),
-        [None, Some(0)]
-    );
-    world.step(in_queue(0, step()));
-    assert_eq!(world.held_back_by(0), None);
+    world.step(in_queue(0, push([job("next")])));
+    assert_eq!(world.upkeep(0, RULES_LEVEL), None);
+    assert_eq!(world.take_from(0, 0, 1), []);
+    let excess = world.take_from(1, 0, 3);
+    world.end_in(1, 0, &excess);
+    assert_eq!(world.upkeep(0, RULES_LEVEL), Some(0));
+    assert_eq!(texts(&world.take_from(0, 0, 1)), "next");
 }
