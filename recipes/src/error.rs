@@ -11,7 +11,7 @@ use baton_recipes_core::shards;
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// An argument is invalid. No request was sent.
+    /// An argument is invalid. The call had no effect.
     #[error("{0}")]
     Invalid(String),
     /// The session, the wait or the hold has ended.

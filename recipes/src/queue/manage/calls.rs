@@ -1,12 +1,22 @@
 //! Sends each management request to the server, or to the portable queue.
 
-use baton_client::v1;
+use baton_client::{Error as ClientError, Reason, v1};
 
 use crate::Error;
 use crate::queue::QueueView;
 use crate::queue::handle::name_queue;
 use crate::queue::mode::Mode;
 use crate::queue::portable::manage::Manager;
+
+/// Reports an invalid argument as the portable queue does.
+fn from_server(error: ClientError) -> Error {
+    match error {
+        ClientError::Refused(it) if it.has_reason(Reason::InvalidArgument) => {
+            Error::Invalid(it.message)
+        }
+        error => error.into(),
+    }
+}
 
 macro_rules! calls {
     ($($name:ident($request:ident) -> $response:ident;)*) => {
@@ -15,7 +25,7 @@ macro_rules! calls {
                 let client = self.client();
                 let call = async {
                     match Mode::of(client).await? {
-                        Mode::Server => Ok(client.$name(request).await?),
+                        Mode::Server => client.$name(request).await.map_err(from_server),
                         Mode::Portable => Manager::new(client, &self.keys).$name(request).await,
                     }
                 };
