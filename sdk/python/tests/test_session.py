@@ -231,7 +231,9 @@ def test_close_fails_holders_and_waiters_and_frees_only_the_waiters(baton_server
         client.lock(name).acquire()
 
 
-def test_watch_follows_a_renewal_after_a_failover(baton_server, proxy, name):
+def test_watch_follows_a_renewal_after_a_failover(baton_server, proxy, name, monkeypatch):
+    # On a slow machine the cut can precede the stream's first message, which looks like a buffering proxy.
+    monkeypatch.setattr("baton._core.session._BLOCKED_STREAM_DELAY", 0.01)
     with Proxy(baton_server.endpoint) as second, baton.Client([proxy.endpoint, second.endpoint], ttl=3) as client:
         with client.lock(name):
             eventually(lambda: proxy.seen("/v1/session/watch"))

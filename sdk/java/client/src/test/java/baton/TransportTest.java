@@ -174,21 +174,27 @@ class TransportTest {
 
     @Test
     void afterAFailoverTheSessionsStreamFollowsARenewal() throws Exception {
-        String session = response(200, "{'session':'1','ttl_ms':3000,'safe_ms':60000,'state':'HELD'}");
+        // The ratio of safe_ms to the TTL makes a renewal due every second, although the session survives a long stall.
+        String session = response(200, "{'session':'1','ttl_ms':120000,'safe_ms':4800000,'state':'HELD'}");
+        String failure = "{\"error\":{\"code\":14,\"message\":\"stopping\",\"reason\":\"UNAVAILABLE\"}}\n";
         BlockingQueue<String> paths = new LinkedBlockingQueue<>();
         CountDownLatch held = new CountDownLatch(1);
         try (MockServer first = new MockServer(request -> {
-                    if (!request.path().endsWith("watch")) {
+                    if (request.path().endsWith("open") || request.path().endsWith("acquire")) {
                         return session;
+                    } else if (!request.path().endsWith("watch")) {
+                        // Renewals and failback probes neither succeed here nor move the client.
+                        return error("OVERLOADED");
                     }
                     Threads.uninterruptibly(() -> held.await(1, TimeUnit.MINUTES));
-                    return error("UNAVAILABLE");
+                    // The stream opens before it fails. One that never opens can be put off for 30 to 60 s.
+                    return MockServer.stream("{}") + Integer.toHexString(failure.length()) + "\r\n" + failure + "\r\n";
                 });
                 MockServer second = new MockServer(request -> {
                     paths.add(request.path());
                     return request.path().endsWith("watch") ? MockServer.stream("{}") : session;
                 });
-                Client client = clientOf(first, second).build()) {
+                Client client = MockCluster.patient(clientOf(first, second).build())) {
             client.lock("a").acquire();
             held.countDown();
             assertEquals("/v1/session/renew", paths.take());
