@@ -21,7 +21,7 @@ const FIXES = [
     // A cron job whose client has stopped is failing at first, and overdue later.
     ["schedule", "cleanup", ui => ui.confirm("Delete")],
     ["Failing schedule", "sales", ui => ui.confirm("Delete")],
-    ["Overdue schedule", "digest", ui => ui.click("Pause")],
+    ["Skipping schedule", "digest", ui => ui.click("Pause")],
     ["Full queue", "digests", ui => ui.confirm("Edit", { fields: { Capacity: "10" } })],
     ["Dead jobs", "reports", ui => ui.confirm("Discard all")],
     ["No workers", "reports", ui => ui.confirm("Purge")],

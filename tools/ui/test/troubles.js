@@ -70,10 +70,12 @@ async function schedules(cluster) {
     })
     await cluster.deadLetter("reports", 1, "connection refused")
 
-    // A schedule that cannot run, because its queue is full.
+    // A full queue, with a schedule that skips its ticks, because their key is in use.
     await cluster.call("/v1/queue/policy", { queue: "digests", policy: { capacity: "1" } })
-    await cluster.push("digests", 1, () => ({ text: "later", delay_ms: "3600000" }))
-    await cluster.call("/v1/schedule/set", { schedule: { queue: "digests", name: "digest", cron: "* * * * * *" } })
+    await cluster.push("digests", 1, () => ({ text: "later", key: "digest", delay_ms: "3600000" }))
+    await cluster.call("/v1/schedule/set", {
+        schedule: { queue: "digests", name: "digest", cron: "* * * * * *", key: "digest" },
+    })
 
     // A cron job that always fails.
     const cron = cluster.background("run", "--singleton", "--cron=* * * * * *", "--name=cleanup", "--", "false")
