@@ -3225,7 +3225,7 @@ pub struct Schedule {
     #[prost(string, tag = "11")]
     pub tenant: ::prost::alloc::string::String,
     /// Deduplication key of each job. A tick is skipped while the queue has a job with this key that is
-    /// neither acknowledged nor dead-lettered, whoever pushed it. Default: none.
+    /// neither acknowledged nor dead-lettered, from any producer. Default: none.
     #[prost(string, tag = "12")]
     pub key: ::prost::alloc::string::String,
     /// Maximum number of attempts of each job, as in `PushJobRequest`.

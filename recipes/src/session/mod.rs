@@ -105,7 +105,7 @@ impl Session {
     }
 
     /// Returns a receiver of the session's state. To check whether the session is alive *now*, call [`is_alive`](Self::is_alive),
-    /// which reads the clock. Once the session is [suspended](BatonBuilder::grace), existing
+    /// which checks the deadline. After a [suspension](BatonBuilder::grace), existing
     /// receivers report `Lost` permanently. If it resumes, call this again for a new receiver.
     pub fn state(&self) -> watch::Receiver<SessionState> {
         mirror(self.shared().context.runtime(), self.own_state()).0

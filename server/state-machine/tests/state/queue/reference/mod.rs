@@ -417,7 +417,7 @@ impl Episode {
         for job in self.model.jobs.iter_mut().filter(|it| it.claim.is_none()) {
             job.is_abandoned = attempted.contains(&job.id);
         }
-        // The tenants' turns begin anew in an empty queue.
+        // The tenants' turns restart in an empty queue.
         if self.model.jobs.iter().all(|it| it.died.is_some()) {
             self.model.overtakers.clear();
         }

@@ -197,7 +197,7 @@ impl Model {
         self.broken_sets = before.sets_that_stay_broken();
     }
 
-    /// A set whose parts have all ended, and that no job may wait for, begins anew.
+    /// A set whose parts have all ended, and that no job may wait for, is reset.
     pub fn sets_that_stay_broken(&self) -> BTreeSet<String> {
         let lasts =
             |set: &&String| self.is_pending(set) || self.live().any(|it| it.spec.part_of == **set);
