@@ -1,4 +1,4 @@
-//! The time limits of an acquisition: rule 1 of "Outages" in `docs/session-protocol.md`.
+//! The time limits of an acquisition: rule 1 of "Outages" in `docs/internals/session-protocol.md`.
 
 use std::future::pending;
 use std::time::Duration;

@@ -11,7 +11,7 @@ import (
 const rerunBackoff = 4
 
 // campaign is the loop of [Election.Lead] and of a [Candidate]. See "Campaigns" in
-// docs/session-protocol.md.
+// docs/internals/session-protocol.md.
 type campaign struct {
 	election *Election
 	value    string

@@ -5,7 +5,7 @@ import (
 	"context"
 )
 
-// holdPhase is a state of the table "Hold" in docs/session-protocol.md.
+// holdPhase is a state of the table "Hold" in docs/internals/session-protocol.md.
 type holdPhase int
 
 const (

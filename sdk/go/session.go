@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// sessionPhase is a state of the table "Session" in docs/session-protocol.md.
+// sessionPhase is a state of the table "Session" in docs/internals/session-protocol.md.
 type sessionPhase int
 
 const (

@@ -1,4 +1,5 @@
-//! Candidates that run a callback in each term: "Campaigns" in `docs/session-protocol.md`.
+//! Candidates that run a callback in each term: "Campaigns" in
+//! `docs/internals/session-protocol.md`.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Batches: parts, and the jobs that wait for them. See "Batches" in `docs/worker-protocol.md`.
+//! Batches: parts, and the jobs that wait for them. See "Batches" in
+//! `docs/internals/worker-protocol.md`.
 
 use baton_client::simulation::chance;
 use baton_client::v1;

@@ -1,5 +1,5 @@
 //! The holds and waiters that are being released in the background. A later request for one of
-//! their names waits for them: rule 7 of "Outages" in `docs/session-protocol.md`.
+//! their names waits for them: rule 7 of "Outages" in `docs/internals/session-protocol.md`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

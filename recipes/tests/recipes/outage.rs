@@ -1,4 +1,4 @@
-//! The rules of "Outages" in `docs/session-protocol.md`.
+//! The rules of "Outages" in `docs/internals/session-protocol.md`.
 
 use std::time::Duration;
 

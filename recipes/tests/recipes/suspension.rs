@@ -1,4 +1,4 @@
-//! The grace period: "Suspension" in `docs/session-protocol.md`.
+//! The grace period: "Suspension" in `docs/internals/session-protocol.md`.
 
 use std::future::pending;
 use std::time::Duration;

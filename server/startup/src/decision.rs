@@ -1,6 +1,6 @@
 //! The one decision at start-up: a pure function from the disk, the flags and the peers' responses to an action.
 //!
-//! docs/design/start-up.md shows it as a table.
+//! docs/internals/start-up.md shows it as a table.
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Evidence {

@@ -1,4 +1,4 @@
-//! Driver for client-renewed sessions. It follows `docs/session-protocol.md`, as the SDKs do.
+//! Driver for client-renewed sessions. It follows `docs/internals/session-protocol.md`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

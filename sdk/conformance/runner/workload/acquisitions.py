@@ -1,4 +1,4 @@
-"""Rules 1, 2 and 4 of "Outages" in docs/session-protocol.md: the ways in which an acquisition may end."""
+"""Rules 1, 2 and 4 of "Outages" in docs/internals/session-protocol.md: the ways in which an acquisition may end."""
 
 import asyncio
 import itertools

@@ -1,4 +1,4 @@
-"""Outages and partitions that outlast the TTL, and rule 3 of "Outages" in docs/session-protocol.md: the recovery from them."""
+"""Outages and partitions that outlast the TTL, and the recovery: rule 3 of "Outages" in docs/internals/session-protocol.md."""
 
 import asyncio
 import random

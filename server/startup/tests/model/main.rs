@@ -1,5 +1,5 @@
-//! An exhaustive, breadth-first search over start-up and cluster identity. docs/design/start-up.md
-//! describes the model.
+//! An exhaustive, breadth-first search over start-up and cluster identity.
+//! docs/internals/start-up.md describes the model.
 //!
 //! `BATON_MODEL_INCIDENTS`, `BATON_MODEL_WRITES` and `BATON_MODEL_ELECTIONS` raise the bounds.
 

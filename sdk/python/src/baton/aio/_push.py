@@ -61,7 +61,7 @@ class _WaitingJob(NewJob):
 
 
 class Batch:
-    """Parts, and the jobs that wait for them. See "Batches" in `docs/worker-protocol.md`."""
+    """Parts, and the jobs that wait for them. See "Batches" in `docs/internals/worker-protocol.md`."""
 
     def __init__(self, parts: Iterable[NewJob | Content], then: Iterable[NewJob | Content]) -> None:
         self._parts, self._then = wire.many("parts", parts), wire.many("then", then)

@@ -1,4 +1,4 @@
-//! One client's logins, hedges, failover and failback, by the rules of docs/session-protocol.md.
+//! One client's logins, hedges, failover and failback: see docs/internals/session-protocol.md.
 
 use std::cell::{Cell, RefCell};
 use std::net::{Ipv4Addr, SocketAddr};

@@ -5,7 +5,7 @@ import java.util.UUID;
 import java.util.stream.Stream;
 
 /**
- * Parts, and the jobs that wait for them. See "Batches" in docs/worker-protocol.md.
+ * Parts, and the jobs that wait for them. See "Batches" in docs/internals/worker-protocol.md.
  *
  * @param set name of the batch's set
  * @param jobs the waiting jobs come last, so that none starts before the last part is pushed
