@@ -124,7 +124,7 @@ class Cluster:
         return {} if self._options.clock_rate == 1 else at_rate(self._options.clock_rate)
 
     async def control(self, call: str, *members: int | str | None) -> None:
-        """Makes a call of `docs/dev-cluster.md`, such as `pause`, for members or for a group such as `followers`."""
+        """Makes a call of `docs/testing.md`, such as `pause`, for members or for a group such as `followers`."""
         names = [f"m{each}" if isinstance(each, int) else each for each in members if each is not None]
         name = " and ".join(names)
         request: dict[str, object] = {"members": names} if names else {}

@@ -25,7 +25,7 @@ _RANDOM_NAMES = 100
 
 
 def _name(parts: Sequence[str]) -> str:
-    """The definition in docs/recipes.md, for valid Unicode."""
+    """The definition in docs/internals/key-layout.md, for valid Unicode."""
     name = ":".join(re.sub(r"[%/:+\x00-\x1f]", lambda found: f"%{ord(found[0]):02X}", part) or "%" for part in parts)
     return "baton%2Erecipes" if name == "baton.recipes" else re.sub("^-", "%2D", name)
 

@@ -16,7 +16,7 @@ from .loss import VIGIL
 #: A drain timeout or rejoin delay that no case reaches.
 NEVER_MS = 600_000
 DRAIN_TIMEOUT = 3
-#: The examples of docs/recipes/shards.md: key, count and shard.
+#: The examples of docs/internals/key-layout.md: key, count and shard.
 DOCUMENTED_HASHES = (("", 64, "17"), ("orders/42", 64, "50"), ("Zürich", 1, "0"), ("Zürich", 20_000, "1028"), ("", 20_000, "14284"))
 KEYS = ("orders/42", "Zürich", "注文", "🔒", 'a "b"\\c', "x" * 300, *(f"key-{number}" for number in range(6)))
 
