@@ -143,7 +143,13 @@ type wireLoss struct {
 	Code   LossCode
 }
 
-func (w wireLoss) toError() *Error { return lostError(w.Code, w.Reason) }
+func (w wireLoss) toError() *Error {
+	// This code ends only a wait, like the same refusal of Acquire.
+	if w.Code == "NAME_COLLISION" {
+		return wireError{Reason: "CONFLICT", Message: w.Reason}.toError()
+	}
+	return lostError(w.Code, w.Reason)
+}
 
 // wireHeader is the header of an etcd response.
 type wireHeader struct {

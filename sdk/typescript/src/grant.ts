@@ -125,6 +125,12 @@ export class Grant extends Tenure<Session> implements TrackedHold {
   update(status: HoldStatus): void {
     if (status.warning) this.session.warnings.log(this.description, status.warning);
     if (this.isEnded) return;
+    // This code ends only a wait, so it is no `LostCode`.
+    const lost: { code?: string; reason?: string } | undefined = status.lost;
+    if (lost?.code === "NAME_COLLISION") {
+      this.decided.resolve(new Conflict(lost.reason ?? lost.code, { reason: "CONFLICT" }));
+      return;
+    }
     if (status.state === "LOST") {
       const loss = toLost(status.lost);
       if (loss.code === "SESSION_EXPIRED") this.session.end(loss);

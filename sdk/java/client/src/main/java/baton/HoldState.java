@@ -77,7 +77,8 @@ final class HoldState extends GrantState {
     private long token;
     private byte[] key;
     private boolean granted;
-    private boolean exceedsLimit;
+    /** Why the wait can never succeed, or empty. */
+    private String conflict = "";
     private boolean overdue;
     /** A loss that was reported during a surrender. */
     private LostException withheld;
@@ -669,6 +670,12 @@ final class HoldState extends GrantState {
     /** Applies a status from a renewal, the stream or the response to Acquire, which can arrive in any order. */
     void merge(Json status) {
         context.warnings.log(this, status.text("warning"));
+        if (status.object("lost").text("code").equals("NAME_COLLISION")) {
+            refuse(status.object("lost").text("reason"));
+            return;
+        } else if (status.flag("exceeds_limit")) {
+            refuse("the permits exceed its limit");
+        }
         if (status.text("state").equals("LOST")) {
             LostException cause = LostException.from(status.object("lost"));
             if (cause.code() == LostException.Code.SESSION_EXPIRED) {
@@ -690,7 +697,6 @@ final class HoldState extends GrantState {
                 key = status.bytes("key");
                 granted = status.text("state").equals("HELD");
             }
-            exceedsLimit = status.flag("exceeds_limit");
             draining = status.flag("draining");
             waiters.wake();
         }
@@ -703,6 +709,13 @@ final class HoldState extends GrantState {
         }
     }
 
+    private void refuse(String why) {
+        synchronized (monitor) {
+            conflict = why;
+            waiters.wake();
+        }
+    }
+
     /** Waits until the hold is granted or lost, and returns false if the deadline passes first. */
     boolean awaitGrant(long deadline) throws InterruptedException {
         return waiters.await(deadline, this::isDecided);
@@ -711,8 +724,8 @@ final class HoldState extends GrantState {
     private boolean isDecided() {
         synchronized (monitor) {
             boolean decided = granted || knownLoss() != null;
-            if (!decided && exceedsLimit) {
-                throw new ConflictException("cannot acquire " + this + ": the permits exceed its limit");
+            if (!decided && !conflict.isEmpty()) {
+                throw new ConflictException("cannot acquire " + this + ": " + conflict, "CONFLICT");
             }
             return decided;
         }
