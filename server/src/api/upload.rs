@@ -19,7 +19,7 @@ pub(crate) enum Sender {
 }
 
 impl Sender {
-    fn is_logged_in(&mut self) -> bool {
+    pub(super) fn is_logged_in(&mut self) -> bool {
         if let Self::Unchecked(unchecked) = self {
             let (authenticator, token) = &mut **unchecked;
             *self = match authenticator.is_known(token) {

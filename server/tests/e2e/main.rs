@@ -37,6 +37,7 @@ mod jobs_next;
 mod jobs_policy;
 mod jobs_upkeep;
 mod jobs_waiting;
+mod leader_hint;
 mod leases;
 mod lifecycle;
 mod lock_service;

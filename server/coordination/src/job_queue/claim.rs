@@ -11,6 +11,7 @@ use baton_recipes_core::job_queue::step::RULES_LEVEL;
 use baton_recipes_core::job_queue::{Dir, Policy};
 use baton_recipes_core::priority::Priority;
 use baton_recipes_core::txn::{self, if_created};
+use batond_base::core_thread;
 use batond_replication::core::Committed;
 use batond_replication::core::proposal::INTERNAL_CALLER;
 use bytes::Bytes;
@@ -174,6 +175,8 @@ impl Queue {
         if delivery.ids.is_empty() {
             return Ok(Vec::new());
         }
+        // The jobs may be large, and come from the state store.
+        core_thread::leave().await;
         let (queue, coordinator, caller) = (self.clone(), coordinator.clone(), caller.clone());
         Detached::new(async move {
             // The call that made the claims may be about to release them, which it does only if they were not rewritten.

@@ -87,6 +87,8 @@ pub struct Method {
     pub reports_rejected_token: bool,
     /// Whether a call is normally fast enough to run on the core thread.
     pub is_brief: bool,
+    /// Whether a busy client should send its calls to the leader.
+    pub is_short: bool,
     /// Whether a call keeps running while a heavy entry holds the state lock.
     pub is_urgent: bool,
     /// Whether a call waits for as long as the client asks, and so is never logged as slow.
@@ -135,6 +137,7 @@ impl<T> Row<T> {
                 accepts_expired_token: false,
                 reports_rejected_token: false,
                 is_brief: false,
+                is_short: false,
                 is_urgent: false,
                 is_long_poll: false,
                 is_batchable: false,
@@ -227,6 +230,13 @@ impl<T> Row<T> {
         self
     }
 
+    /// A [`brief`](Self::brief) call of `baton.v1` that needs the leader and waits for no other
+    /// client. A follower names the leader to a connection that makes many of them.
+    pub(super) const fn short(mut self) -> Self {
+        self.method.is_short = true;
+        self.brief()
+    }
+
     /// Keeps running while a heavy entry holds the state lock. The handler must read the state only in
     /// [`pausable`](batond_base::core_thread::pausable) futures.
     pub(super) const fn urgent(mut self) -> Self {
@@ -234,11 +244,11 @@ impl<T> Row<T> {
         self
     }
 
-    /// May be called in an HTTP batch, whose response waits for all of its calls. The RPC must be unary, must not wait for other
-    /// clients, and must have a small response that needs no receipt.
+    /// May be called in an HTTP batch, whose response waits for all of its calls. The RPC is [`short`](Self::short),
+    /// and must have a small response that needs no receipt.
     pub(super) const fn batchable(mut self) -> Self {
         self.method.is_batchable = true;
-        self
+        self.short()
     }
 
     /// Waits for as long as the client asks, so a slow call says nothing about the member and is not logged.

@@ -11,7 +11,7 @@ use baton_recipes_core::hold_ids::{parse_watermark, tombstone_key};
 use baton_recipes_core::priority::Priority;
 use baton_recipes_core::session_holds::{self, Ended, StoredHold, ended_key, record_key};
 use baton_recipes_core::txn::{delete, when};
-use batond_base::core_thread::pausable;
+use batond_base::core_thread::{self, pausable};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use tokio::time::{Instant, timeout_at};
@@ -43,6 +43,7 @@ pub async fn release(
     request: pb::ReleaseHoldRequest,
 ) -> Result<pb::ReleaseHoldResponse, RpcError> {
     let (lease, is_list) = (check_session(request.session)?, !request.ids.is_empty());
+    core_thread::leave_to_visit(request.ids.len()).await;
     let ids = sorted_ids(request)?;
     let mut released = match ids[..] {
         [id] => vec![end(coordinator, caller, lease, id, Reporting::Now).await?],

@@ -6,7 +6,7 @@
 
 use std::borrow::Cow;
 
-use batond_base::core_thread::pausable;
+use batond_base::core_thread::{self, pausable};
 use batond_coordination::rpc::metadata::REQUEST_ID;
 use futures_util::future::join_all;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, request};
@@ -23,6 +23,9 @@ use crate::api::http::{CallError, HttpResponse, RequestBody, build_response};
 pub(super) const SUFFIX: &str = "/batch";
 /// Maximum number of calls. Starting them occupies the serving thread for a few milliseconds.
 const CALLS_MAX: usize = 256;
+/// Maximum number of calls on the core thread. A larger batch has enough calls to share the cost of
+/// a handoff.
+const BRIEF_CALLS_MAX: usize = 16;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -56,6 +59,9 @@ pub(super) async fn serve(
     let sender = gateway.direct.authenticator.sender(&metadata);
     let text = body.read_from(sender, gateway.json_bytes_max).await?;
     let mut calls = parse(&text)?;
+    if calls.len() > BRIEF_CALLS_MAX {
+        core_thread::leave().await;
+    }
     // Holds mostly end in the order of their IDs. In reverse, only the first release has to raise its session's watermark.
     let is_reversed = rpc.descriptor.name() == "ReleaseHold";
     if is_reversed {
@@ -71,7 +77,7 @@ pub(super) async fn serve(
             let metadata = with_request_id(metadata.clone(), &call.request_id)?;
             let _permit = gateway.permits.acquire().await;
             let message = message.into();
-            let response = gateway
+            let (response, _) = gateway
                 .direct
                 .call(direct, context, metadata, message)
                 .await?;

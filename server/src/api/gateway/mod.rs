@@ -25,11 +25,12 @@ use std::sync::Arc;
 
 use baton_proto::v1::error::Reason;
 use batond_base::ack_timeout::AckTimeout;
-use batond_base::core_thread::pausable;
+use batond_base::core_thread::{self, pausable};
 use batond_base::payload::{self, StreamMemory};
 use batond_base::telemetry::audit::Origin;
 use batond_coordination::rpc::metadata::{TIMEOUT_FORMAT, parse_timeout};
 use batond_coordination::rpc::reason::with_reason;
+use batond_coordination::rpc::receipt::Receipt;
 use batond_coordination::rpc::row::Audit;
 use batond_coordination::rpc::table;
 use batond_replication::core::overload::Reservation;
@@ -190,11 +191,9 @@ impl Gateway {
         let text = body.read_from(sender, self.json_bytes_max).await?;
         let message = method.parse(&text, validation, warnings)?;
         if let Some(direct) = method.direct {
-            let response = self.call_direct(direct, metadata, message.into()).await?;
-            let text = method.format(&response)?;
-            let mut response = build_response(StatusCode::OK, "application/json", text);
-            response.headers_mut().insert(METADATA_CONTENT_TYPE, GRPC);
-            return Ok(response);
+            return Ok(self
+                .call_direct(method, direct, metadata, message.into())
+                .await?);
         }
         let messages = stream::iter([Ok(message)]);
         let responses = self.call(method, origin, metadata, messages).await?;
@@ -203,16 +202,34 @@ impl Gateway {
 
     async fn call_direct(
         &self,
+        method: &Rpc,
         rpc: DirectRpc,
         metadata: HeaderMap,
         message: Bytes,
-    ) -> Result<Vec<u8>, Status> {
+    ) -> Result<HttpResponse, Status> {
         let _permit = self.permits.acquire().await;
         let call = std::pin::pin!(self.direct.call(rpc, None, metadata, message));
-        match rpc.method.is_urgent {
-            true => call.await,
-            false => pausable(call).await,
+        let (message, mut extensions) = match rpc.method.is_urgent {
+            true => call.await?,
+            false => payload::as_json(pausable(call)).await?,
+        };
+        if !rpc.method.is_urgent && message.len() > core_thread::OFFLOAD_BYTES {
+            core_thread::offload().await;
         }
+        let text = method.format(&message)?;
+        let length = text.len();
+        let mut response = build_response(StatusCode::OK, "application/json", text);
+        response.headers_mut().insert(METADATA_CONTENT_TYPE, GRPC);
+        if let Some(receipt) = extensions.remove::<Receipt>() {
+            response.headers_mut().insert(CONTENT_LENGTH, length.into());
+            let deliver = move |frame| {
+                receipt.delivered();
+                frame
+            };
+            response = response.map(|body| body.map_frame(deliver).boxed_unsync());
+        }
+        *response.extensions_mut() = extensions;
+        Ok(response)
     }
 
     /// Starts a call and waits for its first response.

@@ -348,6 +348,23 @@ impl AuthInterceptor {
         Some((sender, authenticator.message_bytes_max))
     }
 
+    /// On a follower, calls `read` with the client URLs of the leader and of this member. Like the
+    /// member list, they are only for a client that is logged in. Never waits for the state's lock.
+    pub(crate) fn with_leader_urls<B, T>(
+        &self,
+        request: &Request<B>,
+        read: impl FnOnce(&[String], &[String]) -> Option<T>,
+    ) -> Option<T> {
+        let core = &self.authenticator.as_ref()?.core;
+        let leader = core.membership().raft_status().leader;
+        if leader == core.member_id() || !self.sender(request)?.0.is_logged_in() {
+            return None;
+        }
+        let state = core.try_stale_state()?;
+        let urls = |id| Some(&state.members().get(&id)?.client_ur_ls);
+        read(urls(leader)?, urls(core.member_id())?)
+    }
+
     /// Resolves when a client's connection must close, because this member is out of service. Never resolves for peers.
     pub async fn until_clients_must_leave(&self) {
         match &self.authenticator {

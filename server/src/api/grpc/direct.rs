@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use baton_proto::v1::baton_server::Baton as _;
-use batond_base::core_thread;
 use batond_base::telemetry::metrics::Calls;
 use batond_coordination::rpc::error::RpcError;
 use batond_coordination::rpc::metadata::{
@@ -27,15 +26,20 @@ use super::baton::Baton;
 use super::{Authenticator, Services, call_limits};
 use crate::api::gate::Gate;
 
-/// A call in progress, which yields its encoded response.
-type Running<'a> = BoxFuture<'a, Result<Vec<u8>, Status>>;
+/// A response, encoded as protobuf, and its extensions.
+type Reply = (Vec<u8>, Extensions);
+/// A call in progress.
+type Running<'a> = BoxFuture<'a, Result<Reply, Status>>;
 type Handler = for<'a> fn(&'a Baton, Request<Bytes>) -> Result<Running<'a>, Status>;
 
-/// Returns the handler of the RPC at a gRPC path. Its response must be small, and have no metadata or receipt.
+/// Returns the handler of the RPC at a gRPC path. Its response must have no metadata.
 fn handler_at(path: &str) -> Option<Handler> {
     Some(match path.strip_prefix("/baton.v1.Baton/")? {
         "Count" => |it, request| Ok(encoded(it.count(decode(request)?))),
         "PushJob" => |it, request| Ok(encoded(it.push_job(decode(request)?))),
+        "PushJobs" => |it, request| Ok(encoded(it.push_jobs(decode(request)?))),
+        "NextJobs" => |it, request| Ok(encoded(it.next_jobs(decode(request)?))),
+        "AcknowledgeJobs" => |it, request| Ok(encoded(it.acknowledge_jobs(decode(request)?))),
         "AcknowledgeJob" => |it, request| Ok(encoded(it.acknowledge_job(decode(request)?))),
         "FailJob" => |it, request| Ok(encoded(it.fail_job(decode(request)?))),
         "ReturnJob" => |it, request| Ok(encoded(it.return_job(decode(request)?))),
@@ -72,8 +76,11 @@ fn decode<T: Message + Default>(request: Request<Bytes>) -> Result<Request<T>, S
 }
 
 fn encoded<T: Message + 'static>(call: BoxFuture<'_, Result<Response<T>, Status>>) -> Running<'_> {
-    call.map(|response| Ok(response?.get_ref().encode_to_vec()))
-        .boxed()
+    let encode = |response: Response<T>| {
+        let (_, message, extensions) = response.into_parts();
+        (message.encode_to_vec(), extensions)
+    };
+    call.map(move |response| response.map(encode)).boxed()
 }
 
 /// Serves the [`DirectRpc`]s of a member.
@@ -145,7 +152,7 @@ impl Direct {
         batch: Option<&CallContext>,
         mut metadata: HeaderMap,
         message: Bytes,
-    ) -> Result<Vec<u8>, Status> {
+    ) -> Result<Reply, Status> {
         let version = text(&metadata, CLIENT_API_VERSION);
         let call = self.metrics.start(rpc.path, version);
         let mut call = call.expect("every RPC has metrics");
@@ -154,9 +161,6 @@ impl Direct {
             None => self.authenticate(rpc, &mut metadata).await,
         };
         let bytes = message.len() as u64;
-        if bytes > core_thread::BRIEF_BYTES {
-            core_thread::leave().await;
-        }
         let started = identity.and_then(|identity| {
             call.received().add(1, bytes);
             let bytes_max = self.authenticator.message_bytes_max as u64;
@@ -171,12 +175,13 @@ impl Direct {
             Ok(running) => until(deadline, running).await,
             Err(refusal) => Err(refusal),
         };
-        if let Ok(response) = &response {
+        if let Ok((response, _)) = &response {
             call.sent(1, response.len() as u64);
         }
         let code = response.as_ref().map_or_else(Status::code, |_| Code::Ok) as usize;
         call.finish(code);
-        call_limits::log_if_slow(&call, code, self.slow_call, rpc.method.is_urgent);
+        let slow_call = self.slow_call.filter(|_| !rpc.method.is_long_poll);
+        call_limits::log_if_slow(&call, code, slow_call, rpc.method.is_urgent);
         response
     }
 }

@@ -9,6 +9,7 @@ mod connection_limit;
 mod drain_pace;
 mod grpc;
 mod http1;
+mod leader_hint;
 mod listen;
 mod read_ahead;
 mod thread_placement;
@@ -34,19 +35,20 @@ use batond_base::ack_timeout::AckTimeout;
 use batond_base::client_capacity::{Charge, HTTP2_BYTES, TLS_BYTES};
 use batond_base::config::Config;
 use batond_base::congestion::Congestion;
+use batond_base::core_thread::{self, BRIEF_BYTES};
 use batond_base::payload::StreamMemory;
 use batond_base::telemetry::metrics::Calls;
 use batond_base::tls::Tls;
 use batond_coordination::rpc::reason::with_reason;
-use batond_coordination::rpc::table;
+use batond_coordination::rpc::{row, table};
 use batond_replication::core::overload::Reservation;
 use bytes::Bytes;
-use futures_util::future::{Either, FutureExt, ready};
+use futures_util::future::{Either, FutureExt, OptionFuture, ready};
 use http::header::UPGRADE;
 use http::{HeaderMap, Method, Request, Response, Version};
 use http_body_util::BodyExt;
 use http_body_util::combinators::UnsyncBoxBody;
-use hyper::body::{Frame, Incoming, SizeHint};
+use hyper::body::{Body as _, Frame, Incoming, SizeHint};
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -391,10 +393,13 @@ where
     let slot = Arc::new(slot);
     let is_closing = closing.clone();
     let holds_lease = AtomicBool::new(false);
+    let pace = leader_hint::Pace::default();
     let handle = |mut request: Request<Incoming>| {
         let route = is_grpc(&request).then(|| handlers.routes.route(request.uri().path()));
         let route = route.map(|route| route.on(address, &holds_lease));
-        placement.expect(route.is_some_and(|route| route.method.is_brief));
+        let method = route.map_or_else(|| small_http_call(&request), |route| Some(route.method));
+        let is_brief = method.is_some_and(|method| method.is_brief);
+        placement.expect(is_brief);
         if let Some(certificate) = &certificate {
             request.extensions_mut().insert(certificate.clone());
         }
@@ -417,11 +422,22 @@ where
         let is_refused = slot.is_monitoring_only()
             && !is_for_monitoring(&request)
             && !(slot.serves_essential_calls && is_essential(request.uri().path()));
+        let wants_hint = method.is_some_and(|method| method.is_short) && pace.count_call();
+        let hint = wants_hint.then(|| {
+            handlers
+                .routes
+                .with_leader_urls(&request, leader_hint::value)
+        });
         let response = match is_refused {
             true => Either::Left(ready(refuse(&request))),
-            false => Either::Right(respond(protocols, &handlers, route, address, request)),
+            false => Either::Right(respond(
+                protocols, &handlers, route, is_brief, address, request,
+            )),
         };
         Either::Right(response.map(move |mut response| {
+            if let Some(hint) = hint.flatten().filter(|_| response.status().is_success()) {
+                response.headers_mut().insert(leader_hint::HEADER, hint);
+            }
             let reservation = response.extensions_mut().remove::<Reservation>();
             let memory = response.extensions_mut().remove::<StreamMemory>();
             if let Some(max) = response.extensions().get::<AckTimeout>() {
@@ -489,6 +505,7 @@ fn respond(
     protocols: Protocols,
     handlers: &Handlers,
     route: Option<Route>,
+    is_brief: bool,
     address: Option<SocketAddr>,
     request: Request<Incoming>,
 ) -> impl Future<Output = Response<Content>> + Send + use<> {
@@ -518,6 +535,9 @@ fn respond(
             ready(response).boxed()
         }
     };
+    // An HTTP/1 call runs in the task of its connection, which may be on the core thread.
+    let moved = OptionFuture::from((!is_brief).then(core_thread::leave));
+    let response = moved.then(|_| response);
     Either::Right(response.map(|response| response.map(Content::Http)))
 }
 
@@ -553,9 +573,25 @@ fn is_for_monitoring(request: &Request<Incoming>) -> bool {
 
 /// Whether the RPC at a gRPC or HTTP path may keep or end a hold.
 fn is_essential(path: &str) -> bool {
+    table::method_at(rpc_at(path).unwrap_or(path)).is_essential
+}
+
+/// Returns the RPC of a plain HTTP call of `baton.v1`, unless its body may be long to read and parse.
+fn small_http_call(request: &Request<Incoming>) -> Option<row::Method> {
+    let (path, length) = (request.uri().path(), request.body().size_hint().exact()?);
+    if !path.starts_with("/v1/") || length > BRIEF_BYTES || request.headers().contains_key(UPGRADE)
+    {
+        return None;
+    }
+    rpc_at(path).map(table::method_at)
+}
+
+/// Returns the gRPC path of the RPC, or batch of RPCs, at an HTTP path.
+fn rpc_at(path: &str) -> Option<&'static str> {
     let path = path.strip_suffix("/batch").unwrap_or(path);
-    let rpc = HTTP_PATHS.iter().find(|(http, _)| *http == path);
-    table::method_at(rpc.map_or(path, |(_, rpc)| *rpc)).is_essential
+    // The generator sorts the paths.
+    let at = HTTP_PATHS.binary_search_by_key(&path, |(http, _)| http);
+    Some(HTTP_PATHS[at.ok()?].1)
 }
 
 /// A response body. The call counts as in progress until the body is dropped.

@@ -3,6 +3,7 @@
 use std::future::pending;
 use std::sync::Arc;
 
+use batond_base::core_thread;
 use futures_util::future::OptionFuture;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -24,6 +25,8 @@ impl Poll<'_> {
         let coordinator = self.coordinator;
         let mut attempt = None;
         if !self.wait.is_zero() {
+            // The core thread has room for few calls, and idle workers would take it all.
+            core_thread::leave().await;
             self.visibility.prepare(0).await?;
             let (lease, is_first) = (self.visibility.lease, !self.is_retry);
             attempt = CallAttempt::register(coordinator, &self.identified, lease, is_first).await?;

@@ -2,6 +2,7 @@
 
 mod advisories;
 mod bodies;
+mod brief_calls;
 mod keep_alive;
 mod tls;
 
