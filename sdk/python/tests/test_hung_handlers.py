@@ -88,6 +88,24 @@ def test_background_worker_is_unhealthy_until_it_is_within_the_bound(
         eventually(lambda: drained(jobs) and client.health().healthy)
 
 
+def test_threads_that_exhaust_the_default_executor_end_the_worker(
+    baton_server: Server, name: str, handler: Handler
+) -> None:
+    async def blocking(job: baton.aio.Job) -> None:
+        await asyncio.to_thread(handler.resume.wait)
+
+    async def main() -> None:
+        async with baton_server.aio_client() as client:
+            await client.queue(name).push_many([HANG] * 100)
+            try:
+                await asyncio.wait_for(client.queue(name).work(blocking, concurrency=16), PATIENCE)
+            finally:
+                handler.resume.set()
+
+    with pytest.raises(baton.Busy, match="are hung"):
+        asyncio.run(main())
+
+
 def test_coroutine_that_ignores_its_cancellation_frees_its_slot(
     baton_server: Server, name: str, handler: Handler
 ) -> None:

@@ -160,6 +160,12 @@ class Attempt:
         self.admitted._set()
         try:
             check_result(await self._worker._handler(self.job))
+        except asyncio.CancelledError:
+            # Work in `asyncio.to_thread` outlives its handler. The handler counts as hung for as long
+            # as such work leaves the default executor no thread for other jobs.
+            if self._hang_timer:
+                await asyncio.to_thread(lambda: None)
+            raise
         except Postpone as raised:
             return _outcome.postponement(raised.delay)
         except Exception as raised:
