@@ -4,6 +4,8 @@ import { now } from "./clock.js";
 
 /** Node.js fires a longer timer immediately. */
 const TIMER_MAX = 2 ** 31 - 1;
+/** Node.js keeps a list for each distinct delay. Most timers are cancelled early, so all long ones begin with this delay. */
+const FIRST_DELAY_MAX = 1000;
 
 export type Cleanup = () => void;
 export type Signals = readonly (AbortSignal | undefined)[];
@@ -14,12 +16,12 @@ const NO_CLEANUP: Cleanup = () => undefined;
 export function after(ms: number, callback: () => void): Cleanup {
   if (ms === Infinity) return NO_CLEANUP;
   const due = now() + ms;
-  let timer: NodeJS.Timeout | undefined;
-  const arm = (): void => {
-    const fire = (): void => (now() < due ? arm() : callback());
-    timer = setTimeout(fire, Math.min(Math.max(Math.ceil(due - now()), 1), TIMER_MAX)).unref();
+  const fire = (): void => {
+    const left = due - now();
+    if (left > 0) timer = setTimeout(fire, Math.min(Math.ceil(left), TIMER_MAX)).unref();
+    else callback();
   };
-  arm();
+  let timer = setTimeout(fire, Math.min(Math.max(Math.ceil(ms), 1), FIRST_DELAY_MAX)).unref();
   return () => clearTimeout(timer);
 }
 
@@ -54,19 +56,22 @@ function subscribersOf(signal: AbortSignal): Set<(reason: unknown) => void> {
 
 /** Calls `callback` when one of the signals aborts, or immediately if one has. */
 export function onAbort(signals: Signals, callback: (reason: unknown) => void): Cleanup {
-  const present = signals.filter((signal) => signal !== undefined);
-  const aborted = present.find((signal) => signal.aborted);
-  if (aborted) {
-    callback(aborted.reason);
-    return NO_CLEANUP;
+  const sets: Set<(reason: unknown) => void>[] = [];
+  for (const signal of signals) {
+    if (signal?.aborted) {
+      callback(signal.reason);
+      return NO_CLEANUP;
+    }
+    if (signal) sets.push(subscribersOf(signal));
   }
-  const sets = present.map(subscribersOf);
-  const cleanup = (): void => sets.forEach((set) => set.delete(notify));
+  const cleanup = (): void => {
+    for (const set of sets) set.delete(notify);
+  };
   const notify = (reason: unknown): void => {
     cleanup();
     callback(reason);
   };
-  sets.forEach((set) => set.add(notify));
+  for (const set of sets) set.add(notify);
   return cleanup;
 }
 

@@ -10,7 +10,10 @@ export function now(): number {
 
 const HAS_BOOT_CLOCK = process.platform === "linux";
 
-/** The latest reading of the uptime, which takes three system calls and has a resolution of 10 ms. */
+/** Maximum age of a cached uptime. */
+const UPTIME_AGE_MAX = 100;
+
+/** The latest reading of the uptime, which opens a file and has a resolution of 10 ms. */
 let cached = { sinceBoot: 0, at: -Infinity, wallTime: 0 };
 
 /** On Linux, `now` stops while the system is suspended, and the uptime does not. Elsewhere, the uptime may follow the wall clock. */
@@ -18,9 +21,11 @@ function sinceBoot(): number {
   if (!HAS_BOOT_CLOCK) return now();
   const at = now();
   const wallTime = Date.now();
-  // A suspend advances the wall clock, so it always invalidates the cache.
-  if (at - cached.at >= 1 || wallTime !== cached.wallTime) cached = { sinceBoot: uptime() * 1000, at, wallTime };
-  return cached.sinceBoot;
+  const age = at - cached.at;
+  // A suspend advances the wall clock but not `now`, so it always invalidates the cache. The wall clock counts whole milliseconds.
+  if (age >= UPTIME_AGE_MAX || Math.abs(wallTime - cached.wallTime - age) > 1)
+    cached = { sinceBoot: uptime() * 1000, at, wallTime };
+  return cached.sinceBoot + (at - cached.at);
 }
 
 /** Measures elapsed time including system suspend, for deadlines on which safety depends. */
