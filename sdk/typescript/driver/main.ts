@@ -48,6 +48,7 @@ interface Command {
   run?: string;
   try?: boolean;
   background_release?: boolean;
+  then?: string[];
   shared?: boolean;
   election?: boolean;
   priority?: number;
@@ -193,6 +194,7 @@ async function execute(client: Client, command: Command, signal: AbortSignal): P
       const callback = (held: Hold): Promise<void> => runWork(command, held);
       if (command.limit) await client.semaphore(name, { limit: command.limit }).request(options, callback);
       else await client.locks.request(name, { ...options, mode }, callback);
+      for (const next of command.then ?? []) await client.locks.request(next, { backgroundRelease: true }, () => undefined);
       break;
     }
     case "acquire": {

@@ -49,7 +49,7 @@ export interface CallOptions {
   isRecovery?: boolean;
   /** Skips the wait for a slot in the pool. */
   isUrgent?: boolean;
-  /** Keeps the call out of batches, which it could delay. */
+  /** Keeps the call out of batches, which it could delay, and at the client's endpoint. */
   mayBlock?: boolean;
   /** Throws `Unavailable` instead of retrying, unless an attempt may have taken effect. */
   isOptional?: boolean;
@@ -167,7 +167,7 @@ export class Call {
   noteError({ route }: Attempt, error: unknown): void {
     if (error instanceof Failure && error.mayBeSent) this.noteDoubt();
     if (error instanceof Refusal && (error.reason === "OUTCOME_UNKNOWN" || error.reason === "SUPERSEDED")) this.noteDoubt();
-    if (error instanceof Failure && error.kind !== "broken") return;
+    if (route.isShortcut || (error instanceof Failure && error.kind !== "broken")) return;
     route.endpoint.lastFailure = isFinal({ error }) ? undefined : (error as Error).message;
   }
 

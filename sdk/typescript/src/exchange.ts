@@ -99,6 +99,11 @@ export class Exchange {
     return this.#incoming?.statusCode ?? 0;
   }
 
+  /** The response's leader hint: URLs that are separated by commas. */
+  get leaderUrls(): string | undefined {
+    return this.#incoming?.headers["baton-leader"]?.toString();
+  }
+
   /** Breaks the exchange off. */
   cancel(kind: Failure["kind"] = "cancelled", message = "the call was cancelled"): void {
     this.#failure ??= new Failure(kind, this.#isConnected, message);

@@ -99,10 +99,10 @@ export class Grant extends Tenure<Session> implements TrackedHold {
     return this.#isReleasing ? Promise.resolve() : (this.#releasing ??= Promise.withResolvers()).promise;
   }
 
-  /** Sends the hold's `Acquire`, with the releases that are in its way. A retry also commits through Raft, so it sees a forced release. */
+  /** Sends the hold's `Acquire`, with pending releases. A retry also commits through Raft, so it sees a forced release. */
   send({ transport, sessions }: Core, options: CallOptions, noWait = false): Promise<HoldStatus> {
     const { kind, name, fields } = this.resource;
-    const releases = sessions.releasesOf(queuesOf(this.resource));
+    const { releases, taken } = sessions.releasesFor(queuesOf(this.resource), !noWait);
     const body = {
       session: this.session.id,
       id: this.id,
@@ -112,7 +112,10 @@ export class Grant extends Tenure<Session> implements TrackedHold {
       ...this.terms,
       ...fields,
     };
-    return transport.call(ACQUIRE_PATH, body, { ...options, mayBlock: fields.priority !== undefined });
+    const response = transport.call<HoldStatus>(ACQUIRE_PATH, body, { mayBlock: fields.priority !== undefined, ...options });
+    const endLingers = (status?: HoldStatus): void => taken.forEach((end) => end(status?.releases_ended === true));
+    if (taken.length > 0) response.then(endLingers, () => endLingers());
+    return response;
   }
 
   /** Ends a request that the server has refused, and that therefore needs no release. */
@@ -278,7 +281,7 @@ export class Grant extends Tenure<Session> implements TrackedHold {
     // A listener of the signal may release the hold too.
     this.#released = Promise.resolve(undefined);
     this.run.end();
-    return (this.#released = this.#beginRelease(timeout).then((lost) => {
+    return (this.#released = this.#beginRelease(timeout, this.releasesInBackground).then((lost) => {
       const reported = this.#surrender ? undefined : lost;
       if (this.#lost) this.#complete?.("cancelled", this.#lost);
       else if (reported) this.#complete?.("lost", reported);
@@ -316,10 +319,10 @@ export class Grant extends Tenure<Session> implements TrackedHold {
     this.run.stop(error);
   }
 
-  #beginRelease(timeout: number): Promise<Lost | undefined> {
+  #beginRelease(timeout: number, lingers = false): Promise<Lost | undefined> {
     this.#isReleasing = true;
     this.#releasing?.resolve();
-    return this.session.releaseHold(this.id, queuesOf(this.resource), timeout);
+    return this.session.releaseHold(this.id, queuesOf(this.resource), timeout, lingers);
   }
 
   /** Releases a hold that has stayed suspended, which a confirmed session would keep forever. */

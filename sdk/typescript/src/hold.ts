@@ -21,8 +21,10 @@ export interface HoldOptions extends WaitOptions {
    */
   maxHold?: number | undefined;
   /**
-   * Makes the release return at once, which saves a round trip. It then reports only a loss that the client already knows of. Close the
-   * client before the process exits, or the hold may last until its session expires. Default: false.
+   * Makes the release return at once, and report only a loss that the client already knows of. The
+   * release travels with the client's next acquisition, or alone after 1 ms, so a busy caller needs
+   * one round trip per lock. Close the client before the process exits, or the hold may last until
+   * its session expires. Default: false.
    */
   backgroundRelease?: boolean | undefined;
 }

@@ -1,4 +1,4 @@
-// The endpoints, and the connections to them. A client uses one route at a time, and each hedge has its own.
+// The endpoints, and the connections to them. A client uses one route at a time, and each hedge and shortcut has its own.
 
 import { readFileSync } from "node:fs";
 import * as http from "node:http";
@@ -46,6 +46,7 @@ export class Route {
     readonly endpoint: Endpoint,
     public address: string | undefined,
     private readonly prepareDial: (endpoint: Endpoint) => ConnectionOptions,
+    readonly isShortcut = false,
   ) {}
 
   send(request: Request): Exchange {
@@ -123,6 +124,11 @@ export class Routes {
     const to = this.#endpointAt(this.endpoints.indexOf(from.endpoint) + steps);
     const rounds = Math.floor(steps / this.endpoints.length);
     return new Route(to, to.addresses.from(to === from.endpoint ? from.address : to.start, rounds)[0]?.address, this.#prepareDial);
+  }
+
+  /** Returns a new route, which never becomes the current one. */
+  shortcutTo(leader: Endpoint): Route {
+    return new Route(leader, undefined, this.#prepareDial, true);
   }
 
   /** Moves the client to the route of a hedge, or else to the next endpoint, unless a concurrent call has already left `from`. */

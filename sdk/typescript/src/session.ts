@@ -7,7 +7,7 @@ import { backoff, HEDGE_DELAY_MAX, type CallOptions } from "./call.js";
 import { Stopwatch } from "./clock.js";
 import { BatonError, Closed, hasReason, Lost, messageOf, Unavailable } from "./errors.js";
 import { shielded, type SessionState } from "./hooks.js";
-import { CARRIED_MAX, Releases } from "./releases.js";
+import { Releases, type Carried } from "./releases.js";
 import type { Settings } from "./settings.js";
 import { Standby } from "./standby.js";
 import type { Tenure } from "./tenure.js";
@@ -267,8 +267,8 @@ export class Session {
    * Adds a hold to the pending releases, and returns its loss if the server reports one within `timeout`. Does not wait while the
    * session is suspended or lost. Never rejects.
    */
-  async releaseHold(id: bigint, names: readonly string[], timeout: number): Promise<Lost | undefined> {
-    this.releases.add(id, names);
+  async releaseHold(id: bigint, names: readonly string[], timeout: number, lingers: boolean): Promise<Lost | undefined> {
+    this.releases.add(id, names, lingers);
     this.removeHold(id);
     try {
       return timeout > 0 && this.isLive() ? await this.releases.wait(id, [this.period], timeout) : undefined;
@@ -331,7 +331,7 @@ export class Session {
     }
     this.warn(`close() leaves the session to expire, because it is still in use: ${[...names].join(", ")}`);
     for (const [id, hold] of this.#holds) if (id > 0 && !isInUse(hold)) this.releases.add(id, []);
-    await Promise.all(this.releases.oldest(Infinity).map((id) => this.releases.wait(id, [], timeout)));
+    await this.releases.flush(timeout);
   }
 
   /** Releases everything. Retries until the cluster responds or the client is closed. Never rejects. */
@@ -657,16 +657,11 @@ export class Sessions {
     }
   }
 
-  /** Returns the field `releases` of an acquisition: the client's pending releases that share one of its names. */
-  releasesOf(names: readonly string[]): object[] | undefined {
-    const found: object[] = [];
-    let room = CARRIED_MAX;
-    for (const { id, releases } of this.#unclosed) {
-      const ids = releases.oldest(room, names);
-      if (ids.length > 0) found.push({ session: id, ids });
-      room -= ids.length;
-    }
-    return found.length > 0 ? found : undefined;
+  /** Returns the pending releases that an acquisition of `names` carries, from all of the client's sessions. */
+  releasesFor(names: readonly string[], mayWait: boolean): Carried {
+    const carried: Carried = { releases: undefined, count: 0, taken: [] };
+    for (const { releases } of this.#unclosed) releases.addTo(carried, names, mayWait);
+    return carried;
   }
 
   /** Marks all holds as lost, and closes the sessions on the server. A session with a tenure that is in use expires instead. */

@@ -28,9 +28,10 @@ import {
 import { now, Stopwatch } from "./clock.js";
 import { Closed, hasReason, OutcomeUnknown, precedesDeduplication, serverError, Unavailable, Unsupported } from "./errors.js";
 import { Failure, Refusal } from "./exchange.js";
-import { sendHedged, type Start } from "./hedge.js";
+import type { Start } from "./hedge.js";
 import { POOL_SIZE, Routes, type Route } from "./route.js";
 import type { Settings } from "./settings.js";
+import { Shortcuts } from "./shortcut.js";
 import type { StandbyRequest } from "./standby.js";
 import { base64, encode } from "./wire.js";
 
@@ -77,6 +78,7 @@ export class Transport {
   responded = -Infinity;
   readonly #settings: Settings;
   readonly #routes: Routes;
+  readonly #shortcuts: Shortcuts;
   readonly #pool = new Batcher((...request) => this.#sendAll(...request), POOL_SIZE, 1);
   readonly #batchers = new Map(
     BATCHED_PATHS.map((path) => [path, new Batcher((...request) => this.#sendAll(...request), REQUESTS_MAX, CALLS_MAX)]),
@@ -95,6 +97,7 @@ export class Transport {
   constructor(settings: Settings) {
     this.#settings = settings;
     this.#routes = new Routes(settings, (route) => this.#probe(route));
+    this.#shortcuts = new Shortcuts(this.#routes, this.#attempt);
     this.#token = settings.credentials ? undefined : (settings.token ?? "");
   }
 
@@ -174,6 +177,7 @@ export class Transport {
   close(): void {
     this.#closed.abort(new Closed("the client is closed"));
     this.#routes.current.retire();
+    this.#shortcuts.close();
   }
 
   #start(path: string, body: Body, options: CallOptions): Call {
@@ -185,9 +189,7 @@ export class Transport {
   async #retry<T>(call: Call, finish: (response: object, attempt: Attempt) => T): Promise<T> {
     for (;;) {
       await this.#prepare(call);
-      const { attempt, response, error } = await (call.isPooled
-        ? this.#sendInTurn(call)
-        : sendHedged(call, this.#routes, this.#attempt));
+      const { attempt, response, error } = await (call.isPooled ? this.#sendInTurn(call) : this.#shortcuts.send(call));
       if (attempt && response) {
         if (call.isPooled) this.responded = now();
         return finish(response, attempt);
@@ -226,10 +228,10 @@ export class Transport {
   async #sendAll(calls: Call[], abandoned: AbortSignal | undefined): Promise<Outcome[]> {
     for (const call of calls) this.#postpone(call);
     const [oldest] = calls as [Call];
-    if (calls.length === 1) return [await sendHedged(oldest, this.#routes, this.#attempt)];
+    if (calls.length === 1) return [await this.#shortcuts.send(oldest)];
     const options = { onDoubt: () => calls.forEach((call) => call.noteDoubt()), hedgeDelayMax: oldest.drawHedgeDelay() };
     const batch = new Call(`${oldest.path}/batch`, encodeBatch(calls), options, [this.closed, abandoned], Infinity);
-    const outcome = await sendHedged(batch, this.#routes, this.#attempt);
+    const outcome = await this.#shortcuts.send(batch);
     const { attempt, response } = outcome;
     if (response) return calls.map((_, index) => ({ attempt, ...resultAt(response, index) }));
     if (!isRefusedBatch(batch, outcome)) return calls.map(() => outcome);
@@ -331,6 +333,7 @@ export class Transport {
       if (call.options.silenceTimeout === undefined) exchange.close();
       route.heard = now();
       route.endpoint.lastFailure = undefined;
+      this.#shortcuts.noteHint(attempt);
       return { attempt, response };
     } catch (error) {
       exchange.close();
@@ -348,6 +351,7 @@ export class Transport {
     if (isAborted(call.signals) && isFinal({ error })) call.noteDoubt();
     throwIfAborted(call.signals);
     if (!(error instanceof Refusal || error instanceof Failure)) throw error;
+    if (this.#shortcuts.recover(call, attempt, error)) return;
     this.#handle(call, attempt, error);
     if (call.options.isSessionStream || (call.options.isOptional && !call.mayHaveEffect)) throw this.#giveUp(call);
     debug("%s at %s: %s", call.path, attempt.route.endpoint.url.origin, error.message);

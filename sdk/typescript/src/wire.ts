@@ -28,6 +28,8 @@ export interface HoldStatus {
   draining?: boolean;
   exceeds_limit?: boolean;
   warning?: string;
+  /** Only in the response to an acquisition: whether the holds in its `releases` have ended. */
+  releases_ended?: boolean;
 }
 
 /** The changes that a renewal or the session's stream reports. */

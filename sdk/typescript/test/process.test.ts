@@ -150,6 +150,14 @@ test("an unanswered background release does not keep the process alive", async (
   assert.equal(await program(body), "done");
 });
 
+test("a background release is sent before the process exits", async (t) => {
+  const [proxy, name] = [await faulty(t), unique()];
+  await program(
+    `await new Client({ endpoints: "${proxy.endpoint}" }).locks.request("${name}", { backgroundRelease: true }, () => {});`,
+  );
+  await until(() => proxy.calls.some(({ path }) => path === "/v1/session/release"));
+});
+
 test("many requests can share one signal without a warning", async () => {
   const body = `
     const { signal } = new AbortController();
