@@ -112,6 +112,9 @@ class Driver:
     async def op_lock(self, command: Command) -> None:
         async with protocol.lock_of(self.client, command) as held:
             await self.work(command, held)
+        for name in command.get("then", ()):
+            async with self.client.lock(name, background_release=True):
+                pass
 
     async def op_acquire(self, command: Command) -> None:
         lock = protocol.lock_of(self.client, command)

@@ -119,6 +119,9 @@ class Driver:
         finally:
             if command.get("cancellable"):
                 self.interruptible = None
+        for name in command.get("then", ()):
+            with self.client.lock(name, background_release=True):
+                pass
 
     def op_acquire(self, command: Command) -> None:
         lock = protocol.lock_of(self.client, command)

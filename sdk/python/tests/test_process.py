@@ -227,3 +227,20 @@ def test_under_gevent_the_application_sees_no_running_event_loop(baton_server, n
     """
     patch = "from gevent import monkey; monkey.patch_all()"
     assert run(baton_server.endpoint, name, program, first=patch) == "[None, None] None\n"
+
+
+def test_end_of_the_event_loop_sends_a_lingering_release(baton_server, name):
+    program = """
+    import asyncio, baton.aio
+    from baton._core import releases
+
+    async def main():
+        async with baton.aio.Client(endpoint, ttl=3600).lock(name, background_release=True):
+            pass
+
+    releases._LINGER = 3600
+    asyncio.run(main())
+    os._exit(0)
+    """
+    run(baton_server.endpoint, name, program)
+    await_line(baton_server, name, 0)

@@ -9,7 +9,7 @@ from support import PATIENCE, Proxy, Seen, await_line, background, eventually, l
 from test_hedges import hang
 
 import baton
-from baton._core import timing
+from baton._core import releases, timing
 from baton._core.session import Session
 from baton.testing import Server
 
@@ -41,6 +41,16 @@ def leave_pending(proxy: Proxy, client: baton.Client, name: str, **options: Any)
     proxy.rules[RELEASE] = lambda request: BAD_GATEWAY
     with client.lock(name, background_release=True, **options):
         pass
+    eventually(lambda: not client._inner._engine()._releasing.untaken)
+
+
+@pytest.fixture
+def lingering(client: baton.Client, name: str, monkeypatch: pytest.MonkeyPatch) -> baton.Hold:
+    """A hold of the lock `name`, whose release lingers for an hour."""
+    monkeypatch.setattr(releases, "_LINGER", 3600)
+    monkeypatch.setattr(releases, "_TAKEN_LINGER", 3600)
+    with client.lock(name, background_release=True) as held:
+        return held
 
 
 @pytest.mark.parametrize("also", [False, True])
@@ -124,6 +134,68 @@ def test_only_a_release_that_a_caller_waits_for_moves_the_client(
         await_line(baton_server, name, 0)
         client.counter(name).get()
     assert bool(proxy.seen("/v1/counter")) != is_awaited
+
+
+@pytest.mark.usefixtures("lingering")
+@pytest.mark.parametrize(("suffix", "blocking"), [("", True), ("-other", True), ("", False)])
+def test_background_release_needs_no_call_if_an_acquisition_follows(
+    baton_server: Server, proxy: Proxy, client: baton.Client, name: str, suffix: str, blocking: bool
+) -> None:
+    assert client.lock(name + suffix).acquire(blocking)
+    assert len(line(baton_server, name)) + len(line(baton_server, name + "-other")) == 1
+    assert not client._inner._engine().is_releasing()
+    assert not proxy.seen(RELEASE)
+
+
+@pytest.mark.usefixtures("lingering")
+def test_try_carries_no_unrelated_release(baton_server: Server, client: baton.Client, name: str) -> None:
+    assert client.lock(name + "-other").acquire(blocking=False)
+    assert line(baton_server, name)
+
+
+def test_hold_is_invalid_while_its_release_lingers(lingering: baton.Hold) -> None:
+    assert lingering.lost.is_set()
+    with pytest.raises(baton.Lost):
+        lingering.check()
+
+
+@pytest.mark.usefixtures("lingering")
+def test_waiter_keeps_its_turn_before_the_acquisition_that_carries_the_release(
+    baton_server: Server, client: baton.Client, other: baton.Client, name: str
+) -> None:
+    waiter = background(other.lock(name).acquire)
+    await_line(baton_server, name, 2)
+    background(client.lock(name).acquire)
+    assert waiter.result(PATIENCE)
+
+
+@pytest.mark.usefixtures("lingering")
+@pytest.mark.parametrize("response", [refusal("PERMISSION_DENIED"), reply({"id": "2", "state": "WAITING"})])
+def test_acquisition_that_does_not_confirm_a_release_makes_it_due(
+    baton_server: Server, proxy: Proxy, client: baton.Client, name: str, response: bytes
+) -> None:
+    proxy.rules[ACQUIRE] = lambda request: response
+    background(client.lock(name + "-other").acquire)
+    await_line(baton_server, name, 0)
+
+
+@pytest.mark.usefixtures("lingering")
+def test_release_does_not_wait_for_an_acquisition_that_hangs(
+    baton_server: Server, proxy: Proxy, client: baton.Client, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(releases, "_TAKEN_LINGER", 0.05)
+    proxy.rules[ACQUIRE] = hang
+    background(client.lock(name + "-other").acquire)
+    await_line(baton_server, name, 0)
+
+
+@pytest.mark.usefixtures("lingering")
+def test_close_sends_a_lingering_release_even_if_the_session_stays_open(
+    baton_server: Server, client: baton.Client, name: str
+) -> None:
+    assert client.lock(name + "-in-use").acquire(blocking=False)
+    client.close()
+    await_line(baton_server, name, 0)
 
 
 def test_release_reports_a_revoked_session(proxy: Proxy, client: baton.Client, name: str) -> None:

@@ -63,13 +63,15 @@ class Claimant(Shared):
         self._background_release = background_release
         self._began = began
         self._tickets: dict[Ticket, Entry] = {}
+        # The same tickets, by owner. Thousands of tasks may share a semaphore.
+        self._owned: dict[object, dict[Ticket, Entry]] = {}
 
     def __str__(self) -> str:
         return f"{self.kind} {self.name!r}"
 
     def __getstate__(self) -> dict[str, object]:
         # A lost hold keeps its ticket until it is released.
-        return {**vars(self), "_tickets": {}}
+        return {**vars(self), "_tickets": {}, "_owned": {}}
 
     def timeout_for(self, blocking: bool, timeout: float | None) -> float | None:
         """Interprets the arguments of `threading.Lock.acquire`."""
@@ -83,16 +85,14 @@ class Claimant(Shared):
         return any(not entry.error() for entry in self._tickets.copy().values())
 
     def newest(self, owner: object) -> tuple[Ticket, Entry] | None:
-        return next((pair for pair in reversed(self._tickets.copy().items()) if pair[0].owner == owner), None)
+        return next(reversed(self._owned.get(owner, {}).copy().items()), None)
 
     def pick(self, owner: object, *, block: bool) -> Ticket:
         """Chooses the acquisition that a release ends: the caller's newest, or else the oldest of another owner."""
-        tickets = [ticket for ticket in self._tickets if ticket.block == block]
-        for ticket in reversed(tickets):
-            if ticket.owner == owner:
-                return ticket
-        if tickets and (block or not self._reentrant):
-            return tickets[0]
+        for tickets in reversed(self._owned.get(owner, {})), self._tickets if block or not self._reentrant else ():
+            for ticket in tickets:
+                if ticket.block == block:
+                    return ticket
         raise RuntimeError(f"cannot release {self}: it was not acquired with acquire()")
 
     async def take(self, ticket: Ticket, timeout: float | None) -> Entry:
@@ -104,7 +104,7 @@ class Claimant(Shared):
             ticket.enclosure().check()
         else:
             entry = await (self._observe if engine.observers.hooks else self._acquire)(engine, ticket, timeout)
-        ticket.entry = self._tickets[ticket] = entry
+        ticket.entry = self._tickets[ticket] = self._owned.setdefault(ticket.owner, {})[ticket] = entry
         ticket.client = self.engine
         engine.begin(ticket, str(self), entry)
         if ticket.stop:
@@ -166,6 +166,9 @@ class Claimant(Shared):
         """
         if self._tickets.pop(ticket, None) is None:
             return None
+        del (owned := self._owned[ticket.owner])[ticket]
+        if not owned:
+            del self._owned[ticket.owner]
         ticket.is_open, ticket.outer = False, ()
         error = await self._release(ticket, raised, caller)
         if ticket.closing:
@@ -193,7 +196,10 @@ class Claimant(Shared):
                 except asyncio.CancelledError:
                     await entry.release(0)
                     raise
-                await entry.release(0 if self._background_release else ALLOWANCE if is_hurried else None)
+                if self._background_release:
+                    await entry.release(0, lingers=not is_hurried)
+                else:
+                    await entry.release(ALLOWANCE if is_hurried else None)
         finally:
             if last:
                 _end_hold(engine, entry, raised)

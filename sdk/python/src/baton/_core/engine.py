@@ -19,7 +19,7 @@ from .log import Warnings, log
 from .observers import Observers
 from .pacing import Pacer
 from .pickling import Shared, check_settings
-from .releases import ReleasesByName
+from .releases import ReleaseIndex
 from .session import CLEANUP_TIMEOUT, Session
 from .timing import ALLOWANCE, Interrupted, Signal, backoff, now, wait_any, wait_for_io
 from .transport import Request, Transport, request_id
@@ -50,14 +50,14 @@ class Engine:
         self.workers: dict[object, float] = {}
         # Each returns an error while some background work is unhealthy.
         self.health_checks: set[Callable[[], BatonError | None]] = set()
-        # The work that has begun and not ended, by owner.
-        self._work: dict[object, set[Work]] = {}
+        # The work that has begun and not ended, by owner and by whether it is a block.
+        self._work: dict[tuple[object, bool], set[Work]] = {}
         # Fires when close() gives up on running work. A handler among that work still delays `shut_down`.
         self._abandoned = Signal()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._loop_watcher = self._close_with_loop() if closes_with_loop else None
         self._session: Session | None = None
-        self._releasing: ReleasesByName = {}
+        self._releasing = ReleaseIndex()
         self._warnings = Warnings()
         self._opening: asyncio.Task[None] | None = None
         self._tasks: set[asyncio.Task[Any]] = set()
@@ -156,18 +156,19 @@ class Engine:
 
     def begin(self, work: Work, name: str, tenure: Tenure) -> None:
         work.name, work.tenure, work.is_open = name, tenure, True
-        self._work.setdefault(work.owner, set()).add(work)
+        self._work.setdefault((work.owner, work.block), set()).add(work)
 
     def end(self, work: Work) -> None:
         """Lets a shutdown proceed without the work. Idempotent."""
-        if self._has(work):
+        key = work.owner, work.block
+        if (owned := self._work.get(key)) and work in owned:
             work.client = None
-            self._work[work.owner].remove(work)
-            if not self._work[work.owner]:
-                del self._work[work.owner]
+            owned.remove(work)
+            if not owned:
+                del self._work[key]
 
     def _has(self, work: Work) -> bool:
-        return work in self._work.get(work.owner, ())
+        return work in self._work.get((work.owner, work.block), ())
 
     @contextlib.contextmanager
     def handling(self, worker: object, name: str, tenure: Tenure) -> Iterator[None]:
@@ -184,7 +185,7 @@ class Engine:
 
     def is_inside_run(self, work: Work) -> bool:
         """Returns whether an acquisition belongs to a run of this client, and so is served during a shutdown."""
-        return any(other.block for other in self._work.get(work.owner, ())) or any(map(self._has, work.outer))
+        return (work.owner, True) in self._work or any(map(self._has, work.outer))
 
     def forget_bare_holds(self) -> None:
         """Lets close() release the bare holds. Only a test fixture knows that they are not in use."""
@@ -257,7 +258,7 @@ class Engine:
         expiry = math.inf if timeout is None else (began or now()) + timeout
         latest = expiry + ALLOWANCE if timeout else math.inf
         queued, failures = False, 0
-        names = set(map(str, (name, *body.get("also", ())))) if kind in _QUEUED else ()
+        names = {str(name), *map(str, body.get("also", ()))} if kind in _QUEUED else ()
 
         def call_deadline() -> float:
             return min(now() + self.config.command_timeout, latest)
@@ -298,8 +299,8 @@ class Engine:
                         entry.bind(period)
                     keep = True
                     return entry
-                if entry.exceeds_limit.is_set():
-                    raise Conflict(f"semaphore {name!r} now has fewer permits than were requested", "CONFLICT")
+                if entry.refused.is_set():
+                    raise Conflict(entry.conflict, "CONFLICT")
             except Interrupted:
                 pass
             except Lost:
@@ -325,7 +326,7 @@ class Engine:
     async def close(self, caller: object, *, is_listener: bool = False) -> None:
         """Shuts down. Only begins the shutdown for a listener or inside a run, for which it has to wait."""
         shutdown = self._begin_close()
-        own = [work for work in (*self._work.get(caller, ()), *filter(self._has, open_blocks())) if work.block]
+        own = [*self._work.get((caller, True), ()), *filter(self._has, open_blocks())]
         for work in own:
             work.closing = True
         if own or is_listener:

@@ -11,7 +11,6 @@ from ..hooks import Completion
 from . import wire
 from .listeners import Listeners
 from .log import log
-from .releases import carried
 from .timing import ALLOWANCE, CLOCK_INTERVAL, Interrupted, Signal, backoff, now, wait_any
 from .transport import Request
 from .wire import Json
@@ -222,7 +221,9 @@ class Entry(Tenure):
         # The value that other clients see.
         self.value = ""
         self.granted = Signal()
-        self.exceeds_limit = Signal()
+        # Fires with the `conflict` that keeps a waiter from ever being granted.
+        self.refused = Signal()
+        self.conflict = ""
         self.release_requested = Signal()
         self.draining = False
         self.updated = Signal()
@@ -311,6 +312,9 @@ class Entry(Tenure):
         if not self.granted.is_set():
             self.token = int(status.get("fencing_token", self.token))
             self.key = status.get("key", self.key)
+        if status.get("lost", {}).get("code") == "NAME_COLLISION":
+            self._refuse(status["lost"]["reason"])
+            return
         if status.get("state") == "LOST":
             loss = wire.loss(status.get("lost", {}))
             self.session.note(loss)
@@ -326,20 +330,26 @@ class Entry(Tenure):
         if status.get("state") == "HELD":
             self.granted._set()
         elif status.get("exceeds_limit"):
-            self.exceeds_limit._set()
+            self._refuse("the semaphore now has fewer permits than were requested")
+
+    def _refuse(self, conflict: str) -> None:
+        self.conflict = conflict
+        self.refused._set()
 
     def _acquire_request(self, deadline: float, *until: Signal) -> Request:
         may_block = "priority" in self.body
         return Request("/v1/session/acquire", self.body, deadline=deadline, until=until, may_block=may_block)
 
     async def join(self, body: Json, deadline: float, latest: float, *until: Signal) -> bool:
-        """Sends Acquire, with the pending releases that are in its way. Returns False if the entry's ID is stale."""
+        """Sends Acquire, with pending releases. Returns False if the entry's ID is stale."""
         self.body = {**body, "session": self.session.id, "id": str(self.id)}
         self.value = body.get("value", "")
         request = self._acquire_request(deadline, self.session.ended, *until)
         request.latest = latest
-        if releases := carried(self.session.releases.by_name, self.names):
+        releases, taken = self.session.releases.index.carry(self.names, may_wait=not body["no_wait"])
+        if releases:
             request.body = {**self.body, "releases": releases}
+        status: Json = {}
         try:
             status = await self.session._transport.send(request)
         except (Busy, Conflict) as error:
@@ -351,12 +361,15 @@ class Entry(Tenure):
         except Lost as error:
             self.session.note(error)
             raise
+        finally:
+            for entry in taken:
+                entry.session.releases.end_linger(entry, has_ended=status.get("releases_ended") is True)
         if body["no_wait"] and status.get("state") not in ("HELD", "LOST"):
             raise Unavailable(f"the response to {request.path} with no_wait neither grants nor ends the hold")
         self.merge(status)
         return True
 
-    async def release(self, timeout: float | None = None) -> None:
+    async def release(self, timeout: float | None = None, *, lingers: bool = False) -> None:
         """Ends the entry. Idempotent.
 
         Waits for the cluster up to `timeout`, by default the command timeout, and only while the session is live.
@@ -372,7 +385,7 @@ class Entry(Tenure):
         if not self.needs_release or self.session._transport.closed:
             return
         session, releases = self.session, self.session.releases
-        releases.add(self)
+        releases.add(self, lingers=lingers)
         if timeout == 0 or not session.is_live():
             return
         releases.awaited += 1

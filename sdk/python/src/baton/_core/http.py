@@ -54,6 +54,8 @@ class Connection(asyncio.BufferedProtocol):
         self._outcome: Json | Exception | None = None
         self._ended = Signal()
         self.status = 0
+        # The response's leader hint, in lower case.
+        self.leader_urls = ""
         # Whether any part of the latest request's response has arrived.
         self.has_responded = False
 
@@ -197,7 +199,8 @@ class Connection(asyncio.BufferedProtocol):
             await self._receive()
         # Another protocol may never send an empty line.
         end = _HEAD_END if b"HTTP/".startswith(self._received[:5]) else _LINE_END
-        self.status, self._keep_alive, self._chunked, self._remaining = _parse_head(await self._read_until(end))
+        head = await self._read_until(end)
+        self.status, self._keep_alive, self._chunked, self._remaining, self.leader_urls = _parse_head(head)
 
     async def _read_part(self) -> bytes:
         """Returns the next bytes of the body, or none at its end."""
@@ -235,8 +238,8 @@ class Connection(asyncio.BufferedProtocol):
 
 
 @functools.lru_cache(maxsize=16)
-def _parse_head(head: bytes) -> tuple[int, bool, bool, int | None]:
-    """Returns the status, keep-alive, chunking and length. Heads repeat until the date changes."""
+def _parse_head(head: bytes) -> tuple[int, bool, bool, int | None, str]:
+    """Returns the status, keep-alive, chunking, length and leader hint. Heads repeat until the date changes."""
     match = _STATUS_LINE.match(head)
     if not match:
         raise ConnectionError(f"the response is not HTTP/1.1 (does the endpoint need https://?): {head[:40]!r}")
@@ -247,7 +250,8 @@ def _parse_head(head: bytes) -> tuple[int, bool, bool, int | None]:
     keep_alive = match[1] == b"1" and b"close" not in fields.get(b"connection", b"")
     chunked = b"chunked" in fields.get(b"transfer-encoding", b"")
     length = fields.get(b"content-length")
-    return int(match[2]), keep_alive, chunked, 0 if chunked else None if length is None else _size(length, 10)
+    size = 0 if chunked else None if length is None else _size(length, 10)
+    return int(match[2]), keep_alive, chunked, size, fields.get(b"baton-leader", b"").decode(errors="replace")
 
 
 def _size(text: bytes, base: int) -> int:

@@ -44,6 +44,7 @@ class Attempt:
     # `Unavailable` stands for every failure that a retry can overcome. It has no reason unless a member has responded.
     error: BatonError | None = None
     is_untrusted: bool = False
+    leader_urls: str = ""
 
     def is_final(self) -> bool:
         return not self.error or not (isinstance(self.error, Unavailable) or self.error.reason == "UNSUPPORTED")
@@ -53,11 +54,12 @@ class Attempt:
 
 
 class Route:
-    """Connections to one endpoint. The client has one route at a time, and each hedge has its own."""
+    """Connections to one endpoint. The client has one route at a time, and each hedge and shortcut has its own."""
 
-    def __init__(self, dialer: Dialer, member: Member, address: Address = ()) -> None:
+    def __init__(self, dialer: Dialer, member: Member, address: Address = (), *, is_shortcut: bool = False) -> None:
         self._dialer = dialer
         self.member = member
+        self.is_shortcut = is_shortcut
         # The address of the newest connection, which the next one tries first.
         self.address = address
         # When a member last responded.
@@ -76,6 +78,10 @@ class Route:
         member = members[(members.index(self.member) + steps) % len(members)]
         start = self.address if member is self.member else member.start
         return Route(self._dialer, member, member.after(start, steps // len(members)))
+
+    def note_failure(self, error: BatonError) -> None:
+        if not self.is_shortcut:
+            self.member.failure = str(error)
 
     def retire(self) -> None:
         self.retired._set()
@@ -143,7 +149,7 @@ async def _post(connection: Connection, request: Request, attempt: Attempt, is_s
     if request.hedge_delay_max < math.inf:
         headers["Grpc-Metadata-Baton-Attempt-Timeout"] = f"{round(attempt.hedge_delay * 1000)}m"
     await connection.post(request.path + ("?fieldValidation=Strict" if native else ""), headers, request.encoded)
-    attempt.status = connection.status
+    attempt.status, attempt.leader_urls = connection.status, connection.leader_urls
     if connection.status == 200:
         return unwrap(await connection.read_message()) if request.on_message else await connection.read_body()
     error = await connection.read_body()

@@ -15,7 +15,7 @@ from . import wire
 from .config import Config
 from .hold import Entry, Period, Tenure
 from .log import Warnings, log
-from .releases import Releases, ReleasesByName
+from .releases import ReleaseIndex, Releases
 from .supervisor import supervise
 from .timing import CLOCK_INTERVAL, Interrupted, Signal, backoff, entropy, now, wait_any
 from .transport import KEEPALIVE, REOPEN_JITTER, Request, Transport, request_id
@@ -42,7 +42,7 @@ class Session:
         sent: float,
         config: Config,
         report_state: Callable[[], None],
-        releases_by_name: ReleasesByName,
+        release_index: ReleaseIndex,
         warnings: Warnings,
     ) -> None:
         self.id = str(opened.get("session", 0))
@@ -91,7 +91,7 @@ class Session:
         self._run("deadline timer", self._keep_deadline)
         self._renewal = self._run("renewal", lambda: self._renew(sent))
         self._run("watch", self._watch)
-        self.releases = Releases(self, releases_by_name)
+        self.releases = Releases(self, release_index)
 
     def __str__(self) -> str:
         """Returns the ID as batonctl and the web UI print it."""
@@ -249,6 +249,7 @@ class Session:
         for entry in self._entries.values():
             if entry not in kept:
                 self.releases.add(entry)
+        self.releases.make_all_due()
         deadline = now() + timeout
         self.releases.awaited += 1
         while self.releases.pending and await wait_any(deadline, self._vacated):
@@ -259,7 +260,7 @@ class Session:
         self._waiters += 1
         self._waiter_added._pulse()
         try:
-            return await wait_any(deadline, entry.granted, entry.lost, entry.exceeds_limit, stop)
+            return await wait_any(deadline, entry.granted, entry.lost, entry.refused, stop)
         finally:
             self._waiters -= 1
 

@@ -149,8 +149,9 @@ async def wait_any(deadline: float, *events: Signal | asyncio.Future[Any]) -> bo
     wait = Wait(deadline)
     wake = wait.wake
     for event in events:
+        # Every call waits here, so the subscriptions are inlined.
         if isinstance(event, Signal):
-            event._subscribe(wake)
+            event._callbacks[wake] = None
         else:
             event.add_done_callback(wake)
     try:
@@ -159,7 +160,7 @@ async def wait_any(deadline: float, *events: Signal | asyncio.Future[Any]) -> bo
         wait.close()
         for event in events:
             if isinstance(event, Signal):
-                event._unsubscribe(wake)
+                event._callbacks.pop(wake, None)
             else:
                 event.remove_done_callback(wake)
 

@@ -9,11 +9,11 @@ import os
 import random
 import time
 from collections.abc import Callable, Coroutine, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any, Literal
 
 from ..errors import BatonError, Closed, Denied, Invalid, Lost, OutcomeUnknown, QuotaExceeded, Unavailable, Unsupported
-from . import batch, hedge, wire
+from . import batch, hedge, shortcut, wire
 from .batch import Batch, Batcher
 from .config import Config
 from .dial import Dialer, Member
@@ -70,7 +70,7 @@ def skip_wait(request: Request) -> None:
     request.wait, request.body = 0, {**request.body, "wait_ms": 0}
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, slots=True)
 class Request:
     """One call, with the state that its attempts share."""
 
@@ -87,7 +87,7 @@ class Request:
     until: Sequence[Signal] = ()
     # The session's own calls never queue behind others.
     urgent: bool = False
-    # Keeps the call out of batches, which it could delay.
+    # Keeps the call out of batches, which it could delay, and at the client's endpoint.
     may_block: bool = False
     # Nobody waits for the call, so it never moves the client.
     is_cleanup: bool = False
@@ -165,6 +165,7 @@ class Transport:
         self._unbatched_until = -math.inf
         self.members = self._dialer.members
         self.route = Route(self._dialer, self.members[0])
+        self._shortcuts = shortcut.Shortcuts(self._dialer)
         self._tasks: set[asyncio.Task[None]] = set()
         # None until the first login, and empty if none is needed.
         self._token: str | None = None if config.user else config.token
@@ -179,6 +180,7 @@ class Transport:
     def close(self) -> None:
         self._closed._set()
         self.route.retire()
+        self._shortcuts.close()
 
     async def wait_closed(self) -> None:
         while self._tasks:
@@ -251,6 +253,9 @@ class Transport:
                     return attempt.message
                 request.due, rounds = math.inf, rounds + 1 if now() - attempt.sent < 1 else 0
                 await wait_any(now() + backoff(rounds) + entropy.uniform(0, REOPEN_JITTER), *stops)
+                continue
+            if attempt.route.is_shortcut and (not attempt.is_final() or error.reason == "UNAUTHENTICATED"):
+                self._shortcuts.shun(attempt.route)
                 continue
             # An unknown reason ends the call, but may be a fault of the member.
             is_unknown = type(error) is BatonError and not wire.is_refusal(error)
@@ -361,13 +366,15 @@ class Transport:
             return attempt
         results = attempt.message.get("results")
         result = results[position] if isinstance(results, list) and position < len(results) else None
+        own = Attempt(attempt.route, attempt.deadline, (), 0, attempt.token, attempt.sent, attempt.status)
         try:
-            return replace(attempt, message=unwrap(result if isinstance(result, dict) else {}))
+            own.message = unwrap(result if isinstance(result, dict) else {})
         except BatonError as error:
             request.note_refusal(error)
             if isinstance(error, Unavailable):
-                attempt.route.member.failure = str(error)
-            return replace(attempt, error=error)
+                attempt.route.note_failure(error)
+            own.error = error
+        return own
 
     async def _send_batch(self, full: Batch) -> Attempt:
         first = next(iter(full.calls))
@@ -384,6 +391,9 @@ class Transport:
 
     async def _send_hedged(self, request: Request, stops: Sequence[Signal]) -> Attempt:
         """Returns the first attempt with a final response, or else the failed attempt at the client's endpoint."""
+        # A login would outlast the timeout of a shortcut.
+        if self._token is not None and (leader := self._shortcuts.route_for(request, self.route)):
+            return await self._send_to_leader(request, leader, stops)
         route, delay = self.route, max(request.hedge_delay, request.first_hedge_delay)
         hedges = Hedges(self, request, route, math.inf if request.is_session_stream else delay)
         first = Attempt(route, request.due, (hedges.won, *_breakers(request, route, stops)), delay)
@@ -404,6 +414,17 @@ class Transport:
             first.stream.close()
         return hedges.winner or first
 
+    async def _send_to_leader(self, request: Request, leader: Route, stops: Sequence[Signal]) -> Attempt:
+        """Makes an attempt that has a timeout instead of hedges."""
+        attempt = Attempt(leader, min(request.due, now() + request.hedge_delay / shortcut.PER_HEDGE), stops)
+        try:
+            await self.attempt(request, attempt)
+        except Expired:
+            if now() >= request.due:
+                raise
+            attempt.error = Unavailable("no response")
+        return attempt
+
     async def attempt(self, request: Request, attempt: Attempt) -> None:
         """Checks the floor and logs in if necessary, sends one request, and stores the result in `attempt`."""
         route = attempt.route
@@ -413,10 +434,12 @@ class Transport:
             attempt.token = self._token_for(request) or ""
             attempt.message = await route.exchange(request, attempt, self.meets_floor)
             route.member.failure = "no response"
+            if attempt.leader_urls and route is self.route:
+                self._shortcuts.note_hint(route, attempt.leader_urls)
         except BatonError as error:
             attempt.error = error
             if not attempt.is_final() or type(error) in (BatonError, Denied):
-                route.member.failure = str(error)
+                route.note_failure(error)
         if request.lane == "short" and attempt.is_final():
             self._responded = now()
 

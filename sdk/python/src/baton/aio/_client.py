@@ -87,6 +87,7 @@ class Client:
 
         A hold is lost `max_hold` seconds after its grant, and released one stop margin later, even under its work.
         With `background_release`, a release returns at once, and reports only a loss that the client already knows of.
+        It travels with the next acquisition, or alone after 1 ms, so a lock costs a busy caller one round trip.
         """
         body = {"lock": name, "also": wire.many("also", also), "value": value}
         return Lock(Claimant(self._engine, body, timeout, max_hold=max_hold, background_release=background_release))
