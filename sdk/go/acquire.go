@@ -289,16 +289,21 @@ func (a *acquisition) withdraw(sending, waiting context.Context, h *Hold, req re
 	return err
 }
 
-// ask sends an Acquire call with the pending releases that are in its way, and waits for the grant.
+// ask sends an Acquire call with pending releases, and waits for the grant.
 func (a *acquisition) ask(sending, waiting context.Context, h *Hold, req request) error {
 	carrying := req
-	if releases := a.c.releasesOf(h.names); releases != nil {
+	releases, taken := a.c.releasesFor(h.names, req.body["no_wait"] == false)
+	if releases != nil {
 		carrying.body = maps.Clone(req.body)
 		carrying.body["releases"] = releases
 	}
 	period := h.s.currentPeriod()
 	var status holdStatus
-	if _, err := h.s.call(sending, carrying, &status); err != nil {
+	_, err := h.s.call(sending, carrying, &status)
+	for _, released := range taken {
+		released.endLinger(err == nil && status.ReleasesEnded)
+	}
+	if err != nil {
 		return err
 	}
 	if status.ID != h.id || status.State == "WAITING" && req.body["no_wait"] == true {

@@ -95,7 +95,7 @@ func (s *session) abandon(inUse map[*ownership]bool) error {
 	ctx, cancel := context.WithTimeout(s.lease, cleanupTimeout)
 	defer cancel()
 	for _, h := range pending {
-		if !await(ctx, h.released) && s.lease.Err() == nil {
+		if h.endLinger(false); !await(ctx, h.released) && s.lease.Err() == nil {
 			return s.t.outageError(ctx.Err())
 		}
 	}

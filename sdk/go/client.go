@@ -12,6 +12,7 @@ type Client struct {
 	t                             *transport
 	ttl, stopMargin, closeTimeout time.Duration
 	sessionGrace                  time.Duration
+	linger                        time.Duration
 	label                         string
 	hooks                         []Hook
 	pushMiddleware                []PushMiddleware
@@ -54,7 +55,7 @@ func New(options Options) (*Client, error) {
 		return nil, err
 	}
 	c := &Client{t: t, ttl: options.TTL, stopMargin: options.StopMargin, closeTimeout: options.CloseTimeout, label: options.Label}
-	c.sessionGrace = options.SessionGrace
+	c.sessionGrace, c.linger = options.SessionGrace, defaultLinger
 	c.hooks, c.pushMiddleware = slices.Clone(options.Hooks), slices.Clone(options.PushMiddleware)
 	c.states = stateTracker{log: t.log, state: StateIdle, listeners: map[*listener[State]]bool{}}
 	for _, hook := range c.hooks {

@@ -39,12 +39,17 @@ type endpoint struct {
 	url      string
 	index    int
 	resolver *resolver
+	// shortcut has the connections to the endpoint as the leader, and shunned is the uptime until
+	// which they are not used.
+	shortcut *route
+	shunned  atomic.Int64
 	// The mutex of endpoints guards these fields.
 	failure error  // the last one, or nil after a success
 	start   string // the address that the next route tries first
 }
 
-// route is a set of connections to an endpoint. The client has one at a time, and each hedge has its own.
+// route is a set of connections to an endpoint. The client has one at a time, and each hedge and
+// shortcut has its own.
 type route struct {
 	*endpoint
 	dialer dialer
@@ -53,6 +58,8 @@ type route struct {
 	preparing semaphore
 	// heard is the uptime at the latest response of Baton.
 	heard atomic.Int64
+	// hint is the latest leader hint in a response.
+	hint atomic.Pointer[leaderHint]
 
 	// ctx ends when the client fails over from the route.
 	ctx    context.Context
@@ -105,6 +112,7 @@ func newEndpoints(ctx context.Context, o Options) (*endpoints, error) {
 	slices.SortStableFunc(e.all, func(a, b *endpoint) int { return compare(a.url, b.url) })
 	for i, member := range e.all {
 		member.index, member.resolver = i, newResolver(ctx, member.url, compare)
+		member.shortcut = e.newRoute(member, "")
 	}
 	e.resolveAll = sync.OnceFunc(func() {
 		for _, member := range e.all {

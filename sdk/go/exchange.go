@@ -156,6 +156,7 @@ func (r *route) exchange(ctx, limit context.Context, req request, token *string)
 	if err == nil {
 		x.body, d.status = received.Body, received.StatusCode
 		d.content, err = x.first(req, d.status)
+		r.noteLeader(received.Header.Get("Baton-Leader"))
 	}
 	d.err, d.unbatched = x.explain(err), req.isBatch && slices.Contains(batchRefusals, d.status)
 	if err == nil || reasonOf(err) != "" {

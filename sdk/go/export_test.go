@@ -16,8 +16,22 @@ func (c *Client) Patient() *Client {
 	return c
 }
 
+// LingeringFor sets how long the background releases of a new client wait for an acquisition.
+func (c *Client) LingeringFor(d time.Duration) *Client {
+	c.linger = d
+	return c
+}
+
 // Endpoint returns the URL of the endpoint that gets the client's calls.
 func (c *Client) Endpoint() string { return c.t.endpoints.current().url }
+
+// PendingReleases returns the number of the current session's releases that are not confirmed.
+func (c *Client) PendingReleases() int {
+	s, _ := c.sessionOrOpening()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.pending)
+}
 
 // SkipFloorCheck makes a new client act as if it had already reached the cluster.
 func (c *Client) SkipFloorCheck() { c.t.meetsFloor.Store(true) }

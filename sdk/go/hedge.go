@@ -35,11 +35,17 @@ func (t *transport) hedgeDelayOf(ctx context.Context, req request) time.Duration
 
 // send makes an attempt at the current endpoint, and hedges it while it has no response. It returns
 // the first final response, or else the failure of that first attempt. The attempt runs on the
-// caller's goroutine, so a prompt response costs only a timer.
+// caller's goroutine, so a prompt response costs only a timer. An attempt at the leader's shortcut
+// has a timeout instead of hedges.
 func (t *transport) send(ctx, limit context.Context, req request) delivery {
 	from, began := t.endpoints.current(), uptime()
 	if req.isSessionStream {
 		return t.attempt(ctx, limit, from, req)
+	}
+	if to := from.shortcutFor(req); to != nil {
+		limit, cancel := context.WithTimeout(limit, req.hedgeDelay/shortcutsPerHedge)
+		defer cancel()
+		return t.attempt(ctx, limit, to, req)
 	}
 	limit, end := context.WithCancel(limit)
 	defer end()

@@ -41,6 +41,7 @@ type holdStatus struct {
 	Draining         bool
 	ExceedsLimit     bool `json:"exceeds_limit"`
 	Warning          string
+	ReleasesEnded    bool `json:"releases_ended"`
 }
 
 // suspension is the state of a hold from its session's suspension until it is resumed or ends.

@@ -12,10 +12,15 @@ const (
 	releasesMax = 1000
 	// carriedMax limits those in an acquisition, for which any that is left out can cause BUSY.
 	carriedMax = 50_000
+	// defaultLinger is how long a background release waits for an acquisition that carries it.
+	defaultLinger = time.Millisecond
+	// carriedLingers is how many times longer it then waits for the response to that acquisition.
+	carriedLingers = 50
 )
 
-// BackgroundRelease makes the hold's release return at once, which saves a round trip. The release
-// then reports only a loss that the client already knows of. Default: it waits for the cluster.
+// BackgroundRelease makes the hold's release return at once, and report only a loss that the client
+// already knows of. The release travels with the client's next acquisition, or alone after 1 ms, so
+// a busy caller needs one round trip per lock. Default: the release waits for the cluster.
 func BackgroundRelease() AcquireOption { return func(a *acquisition) { a.releasesInBackground = true } }
 
 // beginReleaseLocked adds the hold to the session's pending releases.
@@ -23,6 +28,26 @@ func (h *Hold) beginReleaseLocked() {
 	if h.released == nil {
 		h.released = make(chan struct{})
 		h.s.pending = append(h.s.pending, h)
+		if h.linger == nil {
+			notify(h.s.releaseDue)
+		}
+	}
+}
+
+// endLinger drops a lingering release if the hold has ended, and otherwise makes the release due.
+// It leaves a release that is already due to the call that may be in flight.
+func (h *Hold) endLinger(hasEnded bool) {
+	h.s.mu.Lock()
+	defer h.s.mu.Unlock()
+	if h.linger == nil {
+		return
+	}
+	h.linger.Stop()
+	h.linger = nil
+	if hasEnded {
+		h.s.pending = slices.DeleteFunc(h.s.pending, func(other *Hold) bool { return other.holdState == h.holdState })
+		close(h.released)
+	} else {
 		notify(h.s.releaseDue)
 	}
 }
@@ -34,6 +59,9 @@ func (h *Hold) release(timeout time.Duration) error {
 	h.lock()
 	// One critical section, because finishing wakes goroutines that may acquire the same name.
 	loss := h.finishLocked(lostError(LossReleased, "the hold has been released"))
+	if h.releasesInBackground && h.held && h.released == nil {
+		h.linger = time.AfterFunc(h.c.linger, func() { h.endLinger(false) })
+	}
 	h.beginReleaseLocked()
 	h.awaited = timeout > 0
 	period := h.s.period
@@ -64,21 +92,23 @@ func (h *Hold) release(timeout time.Duration) error {
 	return loss
 }
 
-// pendingLocked returns the IDs of the oldest pending releases, and whether a caller waits for any.
-func (s *session) pendingLocked() (ids []uint64, awaited bool) {
-	for _, h := range s.pending[:min(len(s.pending), releasesMax)] {
-		ids, awaited = append(ids, h.id), awaited || h.awaited
+// dueLocked returns the IDs of the oldest releases that are due, and whether a caller waits for any.
+func (s *session) dueLocked() (ids []uint64, awaited bool) {
+	for _, h := range s.pending {
+		if h.linger == nil && len(ids) < releasesMax {
+			ids, awaited = append(ids, h.id), awaited || h.awaited
+		}
 	}
 	return ids, awaited
 }
 
-// sendReleases sends the pending releases, one call at a time, for as long as the server may have
+// sendReleases sends the releases that are due, one call at a time, for as long as the server may have
 // the session.
 func (s *session) sendReleases() {
 	req := request{path: "/v1/session/release", urgent: true, refresh: func(r *request) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		ids, awaited := s.pendingLocked()
+		ids, awaited := s.dueLocked()
 		r.body, r.cleanup = object{"session": s.id, "ids": ids}, !awaited
 	}}
 	for due := true; due; due = await(s.lease, s.releaseDue) {
@@ -123,25 +153,38 @@ func (s *session) confirmReleases(released []releasedHold) error {
 	return nil
 }
 
-// releasesOf returns the releases field of an Acquire call: the client's oldest pending releases
-// that share one of the names.
-func (c *Client) releasesOf(names []string) (releases []object) {
+// releasesFor returns the releases field of an Acquire call: the client's oldest pending releases
+// that share one of the names, and with mayWait those that linger. The server commits a release
+// before a try, which an unrelated one would therefore delay.
+//
+// The call takes over the lingering releases that no other call has. The caller must end their linger.
+func (c *Client) releasesFor(names []string, mayWait bool) (releases []object, taken []*Hold) {
 	c.mu.Lock()
 	sessions := c.sessions
 	c.mu.Unlock()
 	room := carriedMax
 	for _, s := range sessions {
+		if s.lease.Err() != nil {
+			continue
+		}
 		var ids []uint64
 		s.mu.Lock()
 		for _, h := range s.pending {
-			if room > 0 && slices.ContainsFunc(names, func(name string) bool { return slices.Contains(h.names, name) }) {
-				ids, room = append(ids, h.id), room-1
+			isFree := h.linger != nil && !h.isTaken
+			isInTheWay := slices.ContainsFunc(names, func(name string) bool { return slices.Contains(h.names, name) })
+			if room == 0 || !isInTheWay && !(isFree && mayWait) {
+				continue
+			}
+			ids, room = append(ids, h.id), room-1
+			if isFree {
+				h.isTaken, taken = true, append(taken, h)
+				h.linger.Reset(carriedLingers * c.linger)
 			}
 		}
 		s.mu.Unlock()
-		if len(ids) > 0 && s.lease.Err() == nil {
+		if len(ids) > 0 {
 			releases = append(releases, object{"session": s.id, "ids": ids})
 		}
 	}
-	return releases
+	return releases, taken
 }

@@ -9,7 +9,8 @@ func TestAnAcquisitionCarriesMorePendingReleasesThanOtherCalls(t *testing.T) {
 		s.pending = append(s.pending, &Hold{holdState: &holdState{id: id + 1, names: names}})
 	}
 	c := &Client{sessions: []*session{s}}
-	if got := len(c.releasesOf(names)[0]["ids"].([]uint64)); got != 50_000 {
+	releases, _ := c.releasesFor(names, true)
+	if got := len(releases[0]["ids"].([]uint64)); got != 50_000 {
 		t.Errorf("the acquisition carries %d IDs", got)
 	}
 }

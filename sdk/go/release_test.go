@@ -104,6 +104,100 @@ func TestABackgroundReleaseDoesNotWaitAndCloseEndsItsHold(t *testing.T) {
 	equal(t, len(line(t, s, "a")), 0)
 }
 
+// afterBackgroundRelease returns a client whose release of lock "a" lingers for this long.
+func afterBackgroundRelease(t *testing.T, p *proxy, linger time.Duration) *baton.Client {
+	c := p.client(t, unhurried).Patient().LingeringFor(linger)
+	ok(t, c.WithLock(testContext(t), "a", nothing, baton.BackgroundRelease()))
+	return c
+}
+
+func TestABackgroundReleaseNeedsNoCallIfAnAcquisitionFollows(t *testing.T) {
+	t.Parallel()
+	for name, acquire := range map[string]func(context.Context, *baton.Client) (*baton.Hold, error){
+		"same name":  func(ctx context.Context, c *baton.Client) (*baton.Hold, error) { return c.Lock(ctx, "a") },
+		"other name": func(ctx context.Context, c *baton.Client) (*baton.Hold, error) { return c.Lock(ctx, "b") },
+		"try":        func(ctx context.Context, c *baton.Client) (*baton.Hold, error) { return c.TryLock(ctx, "a") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			ctx, s := start(t)
+			p := newProxy(t, s)
+			c := afterBackgroundRelease(t, p, time.Hour)
+			must(acquire(ctx, c))(t)
+			equal(t, len(line(t, s, "a"))+len(line(t, s, "b")), 1)
+			equal(t, c.PendingReleases(), 0)
+			equal(t, p.count("/v1/session/release"), 0)
+		})
+	}
+}
+
+func TestATryCarriesNoUnrelatedRelease(t *testing.T) {
+	ctx, s := start(t)
+	must(afterBackgroundRelease(t, newProxy(t, s), time.Hour).TryLock(ctx, "b"))(t)
+	equal(t, len(line(t, s, "a")), 1)
+}
+
+func TestAHoldIsInvalidWhileItsReleaseLingers(t *testing.T) {
+	ctx, s := start(t)
+	h := must(s.NewClient(unhurried).LingeringFor(time.Hour).Lock(ctx, "a", baton.BackgroundRelease()))(t)
+	ok(t, h.Release(ctx))
+	isLost(t, h.Check(), baton.LossReleased)
+	is(t, h.Context().Err(), context.Canceled)
+}
+
+func TestAWaiterKeepsItsTurnBeforeTheAcquisitionThatCarriesTheRelease(t *testing.T) {
+	ctx, s := start(t)
+	c := afterBackgroundRelease(t, newProxy(t, s), time.Hour)
+	waiter := async(func() error { return errorOf(s.Client.Lock(ctx, "a")) })
+	awaitLine(t, s, "a", 2)
+	go c.Lock(ctx, "a")
+	ok(t, receive(t, waiter))
+}
+
+func TestAnAcquisitionThatDoesNotConfirmAReleaseMakesItDue(t *testing.T) {
+	t.Parallel()
+	for name, response := range map[string]fault{
+		"refused":     reply(403, `{"code": 7, "message": "denied", "reason": "PERMISSION_DENIED"}`),
+		"unconfirmed": reply(200, `{"id": "2", "state": "WAITING"}`),
+		"cancelled":   hang,
+	} {
+		t.Run(name, func(t *testing.T) {
+			ctx, s := start(t)
+			p := newProxy(t, s)
+			c := afterBackgroundRelease(t, p, time.Hour)
+			ctx, cancel := context.WithCancel(ctx)
+			defer cancel()
+			p.set("/v1/session/acquire", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+				if name == "cancelled" {
+					cancel()
+				}
+				response(w, r, forward)
+			})
+			go c.Lock(ctx, "b")
+			awaitLine(t, s, "a", 0)
+		})
+	}
+}
+
+func TestAReleaseDoesNotWaitForAnAcquisitionThatHangs(t *testing.T) {
+	ctx, s := start(t)
+	p := newProxy(t, s)
+	c := afterBackgroundRelease(t, p, 20*time.Millisecond)
+	p.set("/v1/session/acquire", hang)
+	go c.Lock(ctx, "b")
+	awaitLine(t, s, "a", 0)
+}
+
+func TestCloseSendsALingeringReleaseEvenIfTheSessionStaysOpen(t *testing.T) {
+	ctx, s := start(t)
+	options := unhurried
+	options.CloseTimeout = -1
+	c := s.NewClient(options).LingeringFor(time.Hour)
+	must(c.Lock(ctx, "in use"))(t)
+	ok(t, c.WithLock(ctx, "a", nothing, baton.BackgroundRelease()))
+	ok(t, c.Close())
+	equal(t, len(line(t, s, "a")), 0)
+}
+
 func TestAReleaseReportsARevokedSession(t *testing.T) {
 	ctx, s := start(t)
 	p := newProxy(t, s)

@@ -272,7 +272,7 @@ func (s *session) describeRenewal(req *request) {
 		"session": s.id, "cursor": s.cursor,
 		"seen_revision": strconv.FormatInt(s.seen, 10), "cluster_incarnation": strconv.FormatUint(s.incarnation, 10),
 	}
-	if ids, _ := s.pendingLocked(); ids != nil {
+	if ids, _ := s.dueLocked(); ids != nil {
 		req.body["releases"] = ids
 	}
 	// The hedges of a whole fleet would be a storm of handshakes, so only a client that waits for

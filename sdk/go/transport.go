@@ -60,6 +60,9 @@ func newTransport(o Options) (*transport, error) {
 func (t *transport) close() {
 	t.cancel(closedError())
 	t.endpoints.current().closeIfLeft()
+	for _, member := range t.endpoints.all {
+		member.shortcut.closeIfLeft()
+	}
 }
 
 // read sends a call that is safe to repeat.
@@ -124,6 +127,10 @@ func (t *transport) retry(ctx context.Context, req request, out any) (_ delivery
 		}
 		d.stream.close()
 		if d.unbatched {
+			continue
+		}
+		if limit.Err() == nil && d.failedAtShortcut() {
+			r.shun(d.route, d.err)
 			continue
 		}
 		if limit.Err() != nil && isRetriable(d.err) {

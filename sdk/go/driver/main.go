@@ -30,7 +30,7 @@ type command struct {
 	Revision                                       int64
 	Shared, Election, Watch                        bool
 	Priority, Limit                                *int
-	Parts                                          []string
+	Parts, Then                                    []string
 	Try, Blind, Linger, Replace, Echo              bool
 	Timeout                                        *int `json:"timeout_ms"`
 	Stall                                          int  `json:"stall_ms"`
@@ -172,7 +172,13 @@ func (d *driver) execute(ctx context.Context, c command, done event) error {
 		if c.Limit != nil {
 			return d.client.Semaphore(c.Name, *c.Limit).With(ctx, holdWork, options...)
 		}
-		return d.client.WithLock(ctx, c.Name, holdWork, options...)
+		err := d.client.WithLock(ctx, c.Name, holdWork, options...)
+		for _, name := range c.Then {
+			if err == nil {
+				err = d.client.WithLock(ctx, name, func(context.Context, *baton.Hold) error { return nil }, baton.BackgroundRelease())
+			}
+		}
+		return err
 	case "acquire":
 		return d.acquire(ctx, c)
 	case "resume":
