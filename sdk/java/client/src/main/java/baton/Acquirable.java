@@ -59,8 +59,9 @@ public sealed class Acquirable permits DistributedLock, DistributedSemaphore {
     }
 
     /**
-     * Returns a view whose holds are released without waiting for the cluster, which saves a round trip. {@link
-     * Hold#close} then reports only a loss that the client already knows of.
+     * Returns a view whose holds are released without waiting for the cluster. {@link Hold#close} then reports only a
+     * loss that the client already knows of. The release travels with the client's next acquisition, or alone after
+     * 1 ms, so a busy caller needs one round trip per lock.
      */
     public Acquirable backgroundRelease() {
         return new Acquirable(context, request, options.withBackgroundRelease());

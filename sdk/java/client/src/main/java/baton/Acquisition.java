@@ -1,7 +1,9 @@
 package baton;
 
+import java.util.ArrayList;
 import java.util.List;
 import java.util.function.BiFunction;
+import java.util.function.Consumer;
 
 /** One request for a hold, across the retries and sessions that it takes. */
 final class Acquisition {
@@ -224,16 +226,24 @@ final class Acquisition {
         }
     }
 
-    /** Sends the request with the pending releases that are in its way. Returns whether the hold is waiting. */
+    /** Sends the request with pending releases. Returns whether the hold is waiting. */
     private boolean ask(HoldState hold, boolean mustNotWait) throws InterruptedException {
-        List<Json> releases = context.releasesOf(hold.names);
+        List<Consumer<Boolean>> taken = new ArrayList<>();
+        List<Json> releases = context.releasesFor(hold.names, !mustNotWait, taken);
         Json body = hold.acquireBody
                 .copy()
                 .with("no_wait", mustNotWait)
                 .with("releases", releases.isEmpty() ? null : releases);
         Call call = hold.acquireCall(body, callDeadline);
         call.latest = limit;
-        Json status = hold.session.runInterruptibly(call);
+        Json status = new Json();
+        try {
+            status = hold.session.runInterruptibly(call);
+        } finally {
+            for (Consumer<Boolean> release : taken) {
+                release.accept(status.flag("releases_ended"));
+            }
+        }
         hold.merge(status);
         onAccepted.run();
         return !status.text("state").equals("HELD") && !status.text("state").equals("LOST");

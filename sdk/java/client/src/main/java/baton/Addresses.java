@@ -15,6 +15,8 @@ final class Addresses {
     volatile InetAddress start;
     /** The endpoint's last failure, or null after a success. */
     volatile String failure;
+    /** The time until which the endpoint is not used as a {@link Shortcut}. */
+    volatile long shunnedUntil;
 
     private final EndpointOrder order;
     private final long seed = ThreadLocalRandom.current().nextLong();

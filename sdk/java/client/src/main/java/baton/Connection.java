@@ -31,6 +31,9 @@ final class Connection {
     private static final int MAX_MESSAGE_BYTES = 256 << 20;
     private static final Pattern STATUS_LINE = Pattern.compile("HTTP/1\\.([01]) (\\d{3})( .*)?");
 
+    /** The Baton-Leader header of the latest response, or null. */
+    String leader;
+
     private final Endpoint endpoint;
     private final SocketChannel channel;
     private InputStream in;
@@ -97,6 +100,7 @@ final class Connection {
         chunked = false;
         inChunk = false;
         remaining = -1;
+        leader = null;
         for (String line = headerLine(); !line.isEmpty(); line = headerLine()) {
             int colon = line.indexOf(':');
             String value = line.substring(colon + 1).strip().toLowerCase(Locale.ROOT);
@@ -104,6 +108,7 @@ final class Connection {
                 case "content-length" -> remaining = length(value, 10);
                 case "transfer-encoding" -> chunked = value.endsWith("chunked");
                 case "connection" -> keepAlive &= !value.contains("close");
+                case "baton-leader" -> leader = value;
                 default -> {}
             }
         }

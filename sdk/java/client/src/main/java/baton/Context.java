@@ -10,6 +10,7 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.ReentrantLock;
+import java.util.function.Consumer;
 import java.util.function.Supplier;
 
 /** The state that all objects of one client share. */
@@ -23,6 +24,8 @@ final class Context {
     final CallOrder<JobQueue.Pushed> pushOrder = new CallOrder<>();
     /** Each returns an error while some background work is unhealthy. */
     final Set<Supplier<Optional<BatonException>>> healthChecks = ConcurrentHashMap.newKeySet();
+    /** How long a background release waits for an acquisition that carries it. Tests change it. */
+    volatile long linger = Clock.millis(1);
 
     private final ReentrantLock opening = new ReentrantLock();
     /** The sessions that the server may still have. */
@@ -81,12 +84,12 @@ final class Context {
         states.follow(opened);
     }
 
-    /** Returns the field {@code releases} of an acquisition: the oldest pending releases that have one of its names. */
-    List<Json> releasesOf(List<String> names) {
+    /** Returns the field {@code releases} of an acquisition; see {@link Releases#idsFor}. */
+    List<Json> releasesFor(List<String> names, boolean mayWait, List<Consumer<Boolean>> taken) {
         List<Json> releases = new ArrayList<>();
         int room = Releases.CARRIED_MAX;
         for (Session each : unexpired) {
-            List<Long> ids = each.releases.idsOf(names, room);
+            List<Long> ids = each.releases.idsFor(names, mayWait, room, taken);
             if (!ids.isEmpty() && each.onServer.cause() == null) {
                 releases.add(each.request().with("ids", ids));
                 room -= ids.size();

@@ -102,6 +102,9 @@ final class Exchange {
             }
             Json response = request.stream == null ? JsonParser.parse(chosen.readBody()) : nextMessage();
             route.heard = Clock.now();
+            if (chosen.leader != null) {
+                transport.shortcut.note(route, chosen.leader);
+            }
             isOpen = request.stream != null;
             return response;
         } catch (BatonException e) {

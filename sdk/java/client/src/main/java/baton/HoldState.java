@@ -79,6 +79,7 @@ final class HoldState extends GrantState {
     private boolean granted;
     /** Why the wait can never succeed, or empty. */
     private String conflict = "";
+
     private boolean overdue;
     /** A loss that was reported during a surrender. */
     private LostException withheld;
@@ -556,7 +557,7 @@ final class HoldState extends GrantState {
     LostException release(long timeout) {
         try {
             // The end of the hold lets a candidate campaign again, and that acquisition must carry this release.
-            if (!end(this::markReleasing)) {
+            if (!end(() -> markReleasing(releasesInBackground && timeout == 0))) {
                 return null;
             } else if (timeout == 0) {
                 session.releases.start();
@@ -595,9 +596,13 @@ final class HoldState extends GrantState {
 
     /** Adds the hold to the session's pending releases, once. */
     void markReleasing() {
+        markReleasing(false);
+    }
+
+    private void markReleasing(boolean lingers) {
         synchronized (monitor) {
             if (releasePhase == null) {
-                session.releases.add(id, this);
+                session.releases.add(id, this, lingers);
                 releasePhase = Phase.RELEASING;
             }
         }

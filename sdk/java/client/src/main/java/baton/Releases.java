@@ -1,13 +1,17 @@
 package baton;
 
 import java.lang.System.Logger.Level;
+import java.util.ArrayList;
 import java.util.Collections;
+import java.util.HashMap;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.locks.LockSupport;
+import java.util.function.Consumer;
 
 /** The pending releases of a session, which one call at a time sends. */
 final class Releases {
@@ -15,44 +19,93 @@ final class Releases {
     static final int CARRIED_MAX = 50_000;
     /** Maximum number of IDs in a release or a renewal. */
     private static final int IDS_MAX = 1000;
+    /** How many times longer a release lingers once an acquisition has taken it. */
+    private static final int CARRIED_LINGERS = 50;
 
     private final Context context;
     private final Session session;
     /** By ID, oldest first. Call no method of a hold under this object's monitor, which holds take under theirs. */
     private final Map<Long, HoldState> pending = new LinkedHashMap<>();
+    /** The pending releases that are not due yet, by ID. */
+    private final Map<Long, Linger> lingering = new HashMap<>();
 
     private final AtomicBoolean sending = new AtomicBoolean();
     /** Number of threads that wait for a release. */
     private final AtomicInteger callers = new AtomicInteger();
+
+    private record Linger(Future<?> timer, boolean isTaken) {}
 
     Releases(Context context, Session session) {
         this.context = context;
         this.session = session;
     }
 
-    /** Adds a hold. Follow it with {@link #start} or {@link #await}. */
-    synchronized void add(long id, HoldState hold) {
+    /** Adds a hold, which may linger for the next acquisition. Follow it with {@link #start} or {@link #await}. */
+    synchronized void add(long id, HoldState hold, boolean lingers) {
+        if (lingers) {
+            linger(id, false);
+        }
         pending.put(id, hold);
     }
 
-    synchronized List<Long> ids() {
-        return pending.keySet().stream().limit(IDS_MAX).toList();
+    private void linger(long id, boolean isTaken) {
+        long delay = isTaken ? CARRIED_LINGERS * context.linger : context.linger;
+        Future<?> timer = context.threads.schedule(delay, () -> endLinger(id, false));
+        Linger earlier = lingering.put(id, new Linger(timer, isTaken));
+        if (earlier != null) {
+            earlier.timer.cancel(false);
+        }
     }
 
-    /** Returns the oldest IDs whose holds have one of the names. */
-    synchronized List<Long> idsOf(List<String> names, int limit) {
-        if (pending.isEmpty()) {
-            return List.of();
+    /** Drops a lingering release if its hold has ended, and otherwise makes it due. A call may have one that is due. */
+    private void endLinger(long id, boolean hasEnded) {
+        HoldState ended = null;
+        synchronized (this) {
+            Linger linger = lingering.remove(id);
+            if (linger != null) {
+                linger.timer.cancel(false);
+                ended = hasEnded ? pending.remove(id) : null;
+            }
         }
-        return pending.entrySet().stream()
-                .filter(entry -> !Collections.disjoint(entry.getValue().names, names))
-                .limit(limit)
-                .map(Map.Entry::getKey)
+        if (ended != null) {
+            ended.markReleased(null);
+        } else {
+            start();
+        }
+    }
+
+    /** Returns the oldest IDs that are due. */
+    synchronized List<Long> ids() {
+        return pending.keySet().stream()
+                .filter(id -> !lingering.containsKey(id))
+                .limit(IDS_MAX)
                 .toList();
     }
 
-    private synchronized boolean isEmpty() {
-        return pending.isEmpty();
+    /**
+     * Returns the oldest IDs whose holds have one of the names, and with {@code mayWait} those that linger. The server
+     * commits a release before a try, which an unrelated one would therefore delay.
+     *
+     * @param taken receives the lingering releases that no other call has; pass each whether its hold has ended
+     */
+    synchronized List<Long> idsFor(List<String> names, boolean mayWait, int limit, List<Consumer<Boolean>> taken) {
+        List<Long> ids = new ArrayList<>();
+        pending.forEach((id, hold) -> {
+            Linger linger = lingering.get(id);
+            boolean isFree = linger != null && !linger.isTaken;
+            if (ids.size() < limit && (isFree && mayWait || !Collections.disjoint(hold.names, names))) {
+                ids.add(id);
+                if (isFree) {
+                    linger(id, true);
+                    taken.add(hasEnded -> endLinger(id, hasEnded));
+                }
+            }
+        });
+        return ids;
+    }
+
+    private synchronized boolean hasDue() {
+        return pending.size() > lingering.size();
     }
 
     private synchronized HoldState remove(long id) {
@@ -80,7 +133,7 @@ final class Releases {
         }
     }
 
-    /** Sends the set in the background, for as long as the server may have the session. */
+    /** Sends the due releases in the background, for as long as the server may have the session. */
     void start() {
         if (isDue() && sending.compareAndSet(false, true)) {
             try {
@@ -93,7 +146,7 @@ final class Releases {
     }
 
     private boolean isDue() {
-        return !isEmpty() && session.onServer.cause() == null && !context.transport.isClosed();
+        return hasDue() && session.onServer.cause() == null && !context.transport.isClosed();
     }
 
     private void sendAll() {
@@ -116,8 +169,11 @@ final class Releases {
 
     /** Makes the last calls of a closing client. */
     void flush(long until) {
+        synchronized (this) {
+            lingering.clear();
+        }
         String failure = null;
-        while (failure == null && !isEmpty()) {
+        while (failure == null && hasDue()) {
             failure = send(until, new Period());
         }
         if (failure != null) {

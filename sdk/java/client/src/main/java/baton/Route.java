@@ -14,6 +14,8 @@ final class Route {
     private static final int IDLE_MAX = 32;
 
     final Addresses addresses;
+    /** Whether the route belongs to the {@link Shortcut}. */
+    final boolean isShortcut;
     /** Null until an address is known. */
     volatile InetAddress address;
     /** When Baton last responded to a call. */
@@ -30,7 +32,12 @@ final class Route {
     private volatile boolean failed;
 
     Route(Addresses addresses, InetAddress address) {
+        this(addresses, address, false);
+    }
+
+    Route(Addresses addresses, InetAddress address, boolean isShortcut) {
         this.addresses = addresses;
+        this.isShortcut = isShortcut;
         this.address = address;
     }
 

@@ -44,6 +44,19 @@ final class Routes {
         return ring.size();
     }
 
+    /** Returns the configured endpoint with a URL, or null. */
+    Addresses find(String url) {
+        try {
+            String wanted = Endpoint.parse(url, false).toString();
+            return ring.stream()
+                    .filter(each -> each.endpoint.toString().equalsIgnoreCase(wanted))
+                    .findFirst()
+                    .orElse(null);
+        } catch (InvalidException e) {
+            return null;
+        }
+    }
+
     /** Looks up every name at the first dial, so that no failover waits for DNS. */
     void noteDial() {
         if (!hasDialed.getAndSet(true)) {

@@ -39,6 +39,7 @@ final class Transport {
     final Settings settings;
     final Threads threads;
     final Routes routes;
+    final Shortcut shortcut = new Shortcut(this);
     final Floor floor = new Floor();
     final Login login;
     /** Replaces the random hedge delay in tests, unless it is 0. */
@@ -119,6 +120,11 @@ final class Transport {
         return call.hedging == null ? delay : Math.min(delay, call.hedging.max());
     }
 
+    private Outcome send(Call call, Route from) {
+        Outcome outcome = shortcut.attempt(call, from);
+        return outcome != null ? outcome : new Race(this, call, from).run();
+    }
+
     /** Makes one attempt, with its hedges, of a request that no retry loop tracks. */
     private Outcome sendOnce(Call request, Route route) {
         running.add(request);
@@ -126,7 +132,7 @@ final class Transport {
             if (closed) {
                 request.cancel();
             }
-            return new Race(this, request, route).run();
+            return send(request, route);
         } finally {
             running.remove(request);
         }
@@ -213,6 +219,7 @@ final class Transport {
         closed = true;
         running.forEach(Call::cancel);
         routes.close();
+        shortcut.close();
     }
 
     /** The retry state of one call. */
@@ -250,7 +257,7 @@ final class Transport {
 
         /** Returns null if the call should be retried. */
         private Json attempt() {
-            Outcome outcome = new Race(Transport.this, call, routes.current()).run();
+            Outcome outcome = send(call, routes.current());
             if (call.stream != null && outcome.error() == null) {
                 outcome.record();
                 pauses = 0;
@@ -293,6 +300,8 @@ final class Transport {
                 outcome.record();
                 call.sentAt = outcome.exchange().sentAt;
                 return outcome.response();
+            } else if (Shortcut.fallsBack(call, outcome)) {
+                return null;
             }
             call.onBreak.accept(route.addresses.endpoint + ": " + outcome.describe());
             if (outcome.wasAborted()) {

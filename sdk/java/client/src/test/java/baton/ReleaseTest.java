@@ -14,6 +14,7 @@ import baton.LostException.Code;
 import java.io.IOException;
 import java.time.Duration;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.FutureTask;
 import org.junit.jupiter.api.AfterEach;
@@ -142,6 +143,66 @@ class ReleaseTest {
         leavePending(client.lock("a"));
         client.close();
         cluster.awaitRequests("session/close", 1);
+    }
+
+    /** Releases lock "a", and returns its hold, whose release lingers for this long. */
+    private Hold linger(Duration duration) throws InterruptedException {
+        client.lock("a").context.linger = Clock.nanos(duration);
+        Hold hold = client.lock("a").backgroundRelease().acquire();
+        hold.close();
+        return hold;
+    }
+
+    @ParameterizedTest
+    @CsvSource({"a, PT1H", "b, PT1H", "a, PT0S"})
+    void aBackgroundReleaseNeedsNoCallIfAnAcquisitionFollows(String name, Duration timeout) throws Exception {
+        Hold hold = linger(Duration.ofHours(1));
+        cluster.respond("session/acquire", response(200, "{'state':'HELD','releases_ended':true}"));
+        client.lock(name).acquire(timeout);
+        assertEquals("[{session:1,ids:[1]}]", carriedByTheLastAcquisition());
+        assertTrue(hold.state.isReleased());
+        assertEquals(List.of(), cluster.ids("release"));
+    }
+
+    @Test
+    void aTryCarriesNoUnrelatedRelease() throws Exception {
+        linger(Duration.ofHours(1));
+        client.lock("b").tryAcquire();
+        assertEquals("[]", carriedByTheLastAcquisition());
+    }
+
+    @Test
+    void aHoldIsInvalidWhileItsReleaseLingers() throws Exception {
+        assertThrows(LostException.class, linger(Duration.ofHours(1))::check);
+    }
+
+    @ParameterizedTest
+    @CsvSource({"refused", "unconfirmed", "interrupted"})
+    void anAcquisitionThatDoesNotConfirmAReleaseMakesItDue(String end) throws Exception {
+        linger(Duration.ofHours(1));
+        var responses = Map.of("refused", error("PERMISSION_DENIED"), "unconfirmed", HELD, "interrupted", SILENCE);
+        cluster.respond("session/acquire", responses.get(end));
+        FutureTask<Hold> next = inThread(client.lock("b")::acquire);
+        cluster.awaitRequests("session/acquire", 2);
+        next.cancel(end.equals("interrupted"));
+        cluster.awaitRequests("session/release", 1);
+        assertEquals(1, cluster.ids("release").getFirst());
+    }
+
+    @Test
+    void aReleaseDoesNotWaitForAnAcquisitionThatHangs() throws Exception {
+        linger(Duration.ofMillis(20));
+        cluster.respond("session/acquire", SILENCE);
+        inThread(client.lock("b")::acquire);
+        cluster.awaitRequests("session/release", 1);
+    }
+
+    @Test
+    void closeSendsALingeringReleaseEvenIfTheSessionStaysOpen() throws Exception {
+        client.lock("b").detached().acquire();
+        linger(Duration.ofHours(1));
+        client.close();
+        assertEquals(List.of(2L), cluster.ids("release").stream().distinct().toList());
     }
 
     @Test

@@ -264,6 +264,9 @@ public final class Driver {
         } else {
             lock.run(hold -> perform(command, hold));
         }
+        for (String next : command.text("then") == null ? new String[0] : command.texts("then")) {
+            client.lock(next).backgroundRelease().run(hold -> {});
+        }
     }
 
     private void put(Command command) {
