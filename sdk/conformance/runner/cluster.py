@@ -38,6 +38,8 @@ class ClusterOptions:
     clock_rate: float = 1.0
     #: Gives the members `Cluster.wall_clock`.
     steppable_clock: bool = False
+    #: The storage quota, if not the default.
+    quota_bytes: int | None = None
 
 
 class Cluster:
@@ -109,6 +111,8 @@ class Cluster:
     def _flags(self) -> list[str]:
         flags: dict[str, object] = {"members": len(MEMBERS), "bcrypt-cost": 4, "log-level": "info", "log-format": "text"}
         flags |= {side + name: value for side in ("", "peer-") for name, value in self._tls_flags().items()}
+        if self._options.quota_bytes:
+            flags["quota-backend-bytes"] = self._options.quota_bytes
         if self._options.token_ttl:
             flags["auth-token"] = f"jwt,sign-method=HS256,priv-key={self.directory / 'jwt.key'},ttl={self._options.token_ttl}s"
         return ["--dev", *(f"--{name}={value}" for name, value in flags.items())]
@@ -138,10 +142,14 @@ class Cluster:
         expect("error" not in response, f"cannot {call} {name or 'the cluster'}: {response.get('error')}")
         self.api.disconnect()
 
+    async def leader(self) -> int:
+        """Returns the leader's index, or 0 if there is none."""
+        return int(((await post(f"{self._control_url}/status", {}))["leader"] or "m0").removeprefix("m"))
+
     async def lose_quorum(self, call: str) -> None:
         """Makes a call such as `kill` for the leader and one follower."""
-        leader = (await post(f"{self._control_url}/status", {}))["leader"] or "m0"
-        await self.control(call, leader, "m2" if leader == "m1" else "m1")
+        leader = await self.leader()
+        await self.control(call, leader, 2 if leader == 1 else 1)
 
     async def programs(self) -> list[Path]:
         """Returns the executable of each member, through /proc."""

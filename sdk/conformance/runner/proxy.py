@@ -17,6 +17,7 @@ from .waiting import Changes, now
 _ATTEMPT_TIMEOUT = re.compile(rb"\r\ngrpc-metadata-baton-attempt-timeout: (\w+)\r\n", re.IGNORECASE)
 #: The HTTP/1.1 calls of a session that do not wait for a Raft commit.
 _WITHOUT_COMMIT = (b"POST /v1/session/renew", b"POST /v1/session/watch")
+_LEADER_HINT = re.compile(rb"\r\nbaton-leader:[^\r]*", re.IGNORECASE)
 _LAST_CHUNK = b"\r\n0\r\n\r\n"
 _OVERLOADED_BODY = b'{"code":14,"message":"baton: the cluster is waiting for a leader","reason":"OVERLOADED"}'
 _OVERLOADED = (
@@ -61,6 +62,10 @@ class Proxy:
         self.port: int = bound.getsockname()[1] if bound else free_port()
         #: The number of bytes that clients have sent.
         self.request_bytes = 0
+        #: Those bytes, from the moment at which this is set.
+        self.recorded: bytearray | None = None
+        #: A URL that every successful response over HTTP/1.1 names as the leader's.
+        self.leader_hint = ""
         #: When the first connection was accepted.
         self.first_accepted: float | None = None
         #: Whether `swallow_response` has taken effect.
@@ -203,6 +208,8 @@ class Proxy:
             while data := await source.read(1 << 16):
                 if sink is link.member:
                     self._observe_request(link, data)
+                elif self.leader_hint and data.startswith(b"HTTP/1.1 200"):
+                    data = _LEADER_HINT.sub(b"", data).replace(b"\r\n", f"\r\nBaton-Leader: {self.leader_hint}\r\n".encode(), 1)
                 if self.latency and re.search(self.delayed, data):
                     await asyncio.sleep(self.latency)
                 await self._flowing.wait()
@@ -244,6 +251,8 @@ class Proxy:
 
     def _observe_request(self, link: _Link, data: bytes) -> None:
         self.request_bytes += len(data)
+        if self.recorded is not None:
+            self.recorded += data
         if self._trigger and data.startswith(self._trigger):
             self._trigger = b""
             self._triggered = [each for each in self._links if each is link or (each.is_streaming and each.is_open())]

@@ -30,7 +30,7 @@ _UNAVAILABLE = b"HTTP/1.1 503 Service Unavailable\r\nContent-Type: application/j
 )
 
 
-def _session_protocol(body: Body) -> Body:
+def session_protocol(body: Body) -> Body:
     """Limits a case to the clients of the session protocol."""
 
     @wraps(body)
@@ -75,7 +75,7 @@ async def _hand_over(t: Trial, rival: Rival, waiter: Command) -> bool:
 
 
 @case(41, quick=True, seconds=15)
-@_session_protocol
+@session_protocol
 async def all_members_pause(t: Trial) -> None:
     """While no member responds, a session keeps the connections of its renewal and its stream, and stays at its member."""
     first, second = (t.closed_port(member=member, terminate_tls=True) for member in range(2))
@@ -98,7 +98,7 @@ async def all_members_pause(t: Trial) -> None:
 
 
 @case(41, quick=True, seconds=8, cluster=ClusterOptions())
-@_session_protocol
+@session_protocol
 async def member_stops_under_waiter(t: Trial) -> None:
     """A waiter with a timeout gets a lock that becomes free while its member restarts."""
     driver = await t.driver()
@@ -110,7 +110,7 @@ async def member_stops_under_waiter(t: Trial) -> None:
 
 
 @case(41, quick=True, seconds=4)
-@_session_protocol
+@session_protocol
 async def grant_at_timeout(t: Trial) -> None:
     """A waiter that learns of its grant only at its timeout keeps the lock."""
     driver, proxy = await t.proxied(terminate_tls=True)
@@ -124,7 +124,7 @@ async def grant_at_timeout(t: Trial) -> None:
 
 
 @case(41, quick=True, seconds=15)
-@_session_protocol
+@session_protocol
 async def buffering_proxy(t: Trial) -> None:
     """Behind a proxy that buffers the session's stream, a waiter learns of its grant, and a holder of its loss."""
     name = t.name("lock")
@@ -156,7 +156,7 @@ async def _refuse(calls: Counter[bytes], reader: asyncio.StreamReader, writer: a
 
 
 @case(42, quick=True, seconds=8)
-@_session_protocol
+@session_protocol
 async def abandoned_in_outage(t: Trial) -> None:
     """In an outage, the cleanup of many abandoned acquisitions takes fewer calls than there are acquisitions."""
     calls: Counter[bytes] = Counter()
@@ -184,7 +184,7 @@ async def abandoned_in_outage(t: Trial) -> None:
 
 
 @case(42, quick=True)
-@_session_protocol
+@session_protocol
 async def try_after_background_release(t: Trial) -> None:
     """A background release does not wait for the cluster, and a try of the same lock succeeds although it overtakes the release."""
     name = t.name("lock")

@@ -19,6 +19,8 @@ from .watches import Put
 _LOCKS = ("lock.a", "lock.b", "lock.c")
 #: Independent loops per client. More than there are locks, so a client often queues behind itself.
 _LOCK_LOOPS = 4
+#: Enough calls in a row for a follower to send the client to the leader.
+_BURST = 10
 _ELECTION = "election.a"
 _SHARD_GROUP = "shards.a"
 #: Enough for a rebalance to move several shards of one worker.
@@ -60,8 +62,10 @@ class Holds:
         while not client.is_closing and not self._app.is_draining:
             index = rng.randrange(len(_LOCKS))
             limit = rng.choice(({}, {}, {"try": True}, {"timeout_ms": rng.randint(1, 10)}, {"timeout_ms": rng.randint(1, 200)}))
+            in_background, own = rng.random() < 0.5, f"lock.burst.{client.driver.name}"
+            then = rng.choice(([], [_LOCKS[index]], [own] * _BURST)) if in_background else []
             command = client.driver.send(
-                "lock", name=_LOCKS[index], nests=not limit, background_release=rng.random() < 0.3, **limit
+                "lock", name=_LOCKS[index], nests=not limit, background_release=in_background, then=then, **limit
             )
             await self._hold(client, command, () if limit else _LOCKS[index + 1 :], rng)
             self._judge_lock(client, command, *excuses(command))
