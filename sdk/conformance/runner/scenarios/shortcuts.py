@@ -1,9 +1,8 @@
 """Scenarios 44 and 45: a busy client saves the round trip of a release, and the hop through a follower."""
 
 import asyncio
-from functools import wraps
 
-from ..case import Body, case
+from ..case import case
 from ..cluster import MEMBERS
 from ..trial import Trial
 from ..waiting import expect, until
@@ -12,24 +11,9 @@ from .slowness import session_protocol
 _CYCLES = 20
 #: Far larger than a renewal, so that the bytes at a proxy show where a push went.
 _PAYLOAD = "x" * 4000
-#: The drivers whose clients do not implement these rules yet.
-_UNPORTED = (
-)
-
-
-def _ported(body: Body) -> Body:
-    @wraps(body)
-    async def limited(t: Trial) -> None:
-        if t.language.name in _UNPORTED:
-            t.notes.append("does not implement this yet")
-        else:
-            await body(t)
-
-    return limited
 
 
 @case(44, quick=True)
-@_ported
 @session_protocol
 async def release_with_next_lock(t: Trial) -> None:
     """A background release travels with the next acquisition of any lock, and the last one goes out alone."""
@@ -50,7 +34,6 @@ async def release_with_next_lock(t: Trial) -> None:
 
 
 @case(44, quick=True)
-@_ported
 @session_protocol
 async def carried_release_keeps_order(t: Trial) -> None:
     """A waiter gets the lock before the acquisition that carries its release."""
@@ -69,7 +52,6 @@ async def carried_release_keeps_order(t: Trial) -> None:
 
 # Not quick, because a loaded machine is too slow for a client to count as busy.
 @case(45)
-@_ported
 @session_protocol
 async def pushes_go_to_leader(t: Trial) -> None:
     """A busy client of a follower sends its pushes to the leader."""
@@ -86,7 +68,6 @@ async def pushes_go_to_leader(t: Trial) -> None:
 
 
 @case(45, quick=True)
-@_ported
 @session_protocol
 async def unreachable_leader(t: Trial) -> None:
     """A call that the leader does not answer takes effect once at the client's member, which keeps the session's stream."""
