@@ -29,7 +29,7 @@ pub struct Command {
     pub batch: ::prost::alloc::vec::Vec<Command>,
     #[prost(
         oneof = "command::Op",
-        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 42, 43, 45, 46, 47"
+        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 42, 43, 45, 46, 47, 48"
     )]
     pub op: ::core::option::Option<command::Op>,
 }
@@ -139,6 +139,9 @@ pub mod command {
         AcquireHold(super::AcquireHold),
         #[prost(message, tag = "47")]
         ReleaseHold(super::ReleaseHold),
+        /// Since level 22.
+        #[prost(message, tag = "48")]
+        RevokeToken(super::RevokeToken),
     }
 }
 /// The client on whose behalf a command is proposed.
@@ -160,6 +163,9 @@ pub struct Caller {
     /// Set if `retry_id` identifies a higher-level call, and this entry is only that call's write. Since level 8.
     #[prost(message, optional, tag = "5")]
     pub call: ::core::option::Option<Call>,
+    /// How the hold history records the holds that the command ends, in place of `RELEASED`. Since level 22.
+    #[prost(enumeration = "stored_hold::End", tag = "6")]
+    pub hold_end: i32,
 }
 /// Deduplication data for a call whose response is derived from the result of an entry.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -182,6 +188,16 @@ pub struct AssignToken {
     /// Auth revision at which the password was verified. The password may differ at a later revision.
     #[prost(uint64, tag = "3")]
     pub auth_revision: u64,
+}
+/// Invalidates one auth token, and removes it from the sessions that it is bound to.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevokeToken {
+    /// As in `AssignToken`.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub token_hash: ::prost::bytes::Bytes,
+    /// As in `BindSession`, whose hash also covers the log index in the token.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub binding_hash: ::prost::bytes::Bytes,
 }
 /// Grants a lease, writes the keys that make it a session, and binds it to the caller.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -390,11 +406,11 @@ pub struct QueueStep {
     /// The feature level that introduced the planner's rules, or 0 before level 17. It also applies to the step's follow-ups.
     #[prost(uint32, tag = "9")]
     pub rules: u32,
-    /// Number of jobs that later steps of the same call push. The capacity and job quotas must have room for them too. This and
+    /// Number of jobs that later steps of the same call push. The capacity and quotas must have room for them too. This and
     /// `is_admitted` need the rules of feature level 22.
     #[prost(uint64, tag = "10")]
     pub remaining: u64,
-    /// Skips the capacity, for a tick or for a later step of a call whose first step had room.
+    /// Marks a later step of a call whose first step had room. It skips the capacity, and may exceed a quota up to its ceiling.
     #[prost(bool, tag = "11")]
     pub is_admitted: bool,
 }
@@ -753,6 +769,9 @@ pub mod stored_hold {
         Released = 1,
         Expired = 2,
         Revoked = 3,
+        /// This and `HANDED_OVER` exist since level 22.
+        Forced = 4,
+        HandedOver = 5,
     }
     impl End {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -765,6 +784,8 @@ pub mod stored_hold {
                 Self::Released => "RELEASED",
                 Self::Expired => "EXPIRED",
                 Self::Revoked => "REVOKED",
+                Self::Forced => "FORCED",
+                Self::HandedOver => "HANDED_OVER",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -774,6 +795,8 @@ pub mod stored_hold {
                 "RELEASED" => Some(Self::Released),
                 "EXPIRED" => Some(Self::Expired),
                 "REVOKED" => Some(Self::Revoked),
+                "FORCED" => Some(Self::Forced),
+                "HANDED_OVER" => Some(Self::HandedOver),
                 _ => None,
             }
         }

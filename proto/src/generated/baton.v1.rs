@@ -155,6 +155,69 @@ pub struct Capabilities {
     #[prost(string, tag = "8")]
     pub cluster_version: ::prost::alloc::string::String,
 }
+/// Something that a caller may want to change.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PermissionTarget {
+    /// The target. Required.
+    #[prost(oneof = "permission_target::Of", tags = "1, 2, 3")]
+    pub of: ::core::option::Option<permission_target::Of>,
+}
+/// Nested message and enum types in `PermissionTarget`.
+pub mod permission_target {
+    /// The target. Required.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Of {
+        /// A recipe. Changing it takes read and write permission on all of its keys.
+        #[prost(message, tag = "1")]
+        Resource(super::Resource),
+        /// ID of a session or another lease. Ending it, or attaching a key to it, takes write permission on its keys.
+        #[prost(int64, tag = "2")]
+        Session(i64),
+        /// A key to write or delete.
+        #[prost(bytes, tag = "3")]
+        Key(::prost::bytes::Bytes),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetPermissionsRequest {
+    /// The targets to check. Maximum: 1000.
+    #[prost(message, repeated, tag = "1")]
+    pub targets: ::prost::alloc::vec::Vec<PermissionTarget>,
+}
+/// A range of keys, as in etcd's API.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadableRange {
+    /// The first key.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    /// The exclusive end, or a zero byte for no end.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub range_end: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetPermissionsResponse {
+    /// Whether the caller has the `root` role, or authentication is disabled.
+    #[prost(bool, tag = "1")]
+    pub root: bool,
+    /// The keys that the caller may read, as sorted, disjoint ranges.
+    #[prost(message, repeated, tag = "2")]
+    pub readable: ::prost::alloc::vec::Vec<ReadableRange>,
+    /// For each of the `targets`, whether the caller may change it.
+    #[prost(bool, repeated, tag = "3")]
+    pub may_change: ::prost::alloc::vec::Vec<bool>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevokeTokenRequest {
+    /// The token, as `Authenticate` returned it.
+    #[prost(string, tag = "1")]
+    pub token: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevokeTokenResponse {
+    /// False if the token may stay valid until it expires: it is a JWT, or a member still runs 0.1.5.
+    #[prost(bool, tag = "1")]
+    pub revoked: bool,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ResizeClusterRequest {
     /// Expected number of voters, from 1 to 9.
@@ -1612,7 +1675,7 @@ pub struct Job {
     #[prost(bool, tag = "19")]
     pub superseded: bool,
     /// The parts of the set in `after`: their current state while the job waits, and afterwards their
-    /// state at its release. Absent for any other job.
+    /// state when it was released or dead-lettered. Absent for any other job.
     #[prost(message, optional, tag = "20")]
     pub batch: ::core::option::Option<BatchOutcome>,
     /// Payload. The variant depends on the bytes, not on how the job was pushed.
@@ -1638,7 +1701,8 @@ pub struct BatchOutcome {
     /// Number of parts that were pushed.
     #[prost(uint64, tag = "1")]
     pub total: u64,
-    /// Number of parts that were acknowledged, or cancelled or discarded by ID.
+    /// Number of parts that were acknowledged, or cancelled or discarded by ID. Stops growing once a
+    /// purge has deleted a part.
     #[prost(uint64, tag = "2")]
     pub finished: u64,
     /// Number of parts in the dead-letter queue.
@@ -1793,10 +1857,12 @@ pub struct PushJobsRequest {
     #[prost(uint64, tag = "3")]
     pub capacity: u64,
     /// For a list that takes several requests, the number of its jobs in later requests. The capacity
-    /// and the job quota must have room for them too, so that the list is admitted or refused as a whole.
+    /// and the quotas must have room for them too, so that the list is admitted or refused as a whole.
+    /// They are assumed to have the size and the share of duplicates of this request's jobs.
     #[prost(uint64, tag = "4")]
     pub remaining: u64,
-    /// Marks a later request of a list whose first request succeeded. The capacity does not apply.
+    /// Marks a later request of a list whose first request succeeded. The capacity does not apply, and a
+    /// quota applies only at ten times its limit.
     #[prost(bool, tag = "5")]
     pub admitted: bool,
 }
@@ -2807,6 +2873,9 @@ pub struct ReleaseRequest {
     /// Fencing token of the holder or waiter to remove. Does not match a waiting candidate with a priority.
     #[prost(int64, tag = "3")]
     pub fencing_token: i64,
+    /// Marks the release as forced in the hold history. Set it when you remove another client's hold.
+    #[prost(bool, tag = "5")]
+    pub forced: bool,
     /// Name of the resource. Required.
     #[prost(oneof = "release_request::Of", tags = "1, 2, 4")]
     pub of: ::core::option::Option<release_request::Of>,
@@ -2979,12 +3048,16 @@ pub mod past_hold {
     pub enum End {
         /// The hold is still active.
         None = 0,
-        /// The holder or another client released the hold.
+        /// The holder released the hold, or a client deleted its key.
         Released = 1,
         /// The lease expired because it was not renewed in time.
         Expired = 2,
         /// The lease was revoked, for example because the session was closed.
         Revoked = 3,
+        /// A `Release` call with `forced` took the hold away.
+        Forced = 4,
+        /// A `HandOver` call transferred the leadership.
+        HandedOver = 5,
     }
     impl End {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -2997,6 +3070,8 @@ pub mod past_hold {
                 Self::Released => "RELEASED",
                 Self::Expired => "EXPIRED",
                 Self::Revoked => "REVOKED",
+                Self::Forced => "FORCED",
+                Self::HandedOver => "HANDED_OVER",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -3006,6 +3081,8 @@ pub mod past_hold {
                 "RELEASED" => Some(Self::Released),
                 "EXPIRED" => Some(Self::Expired),
                 "REVOKED" => Some(Self::Revoked),
+                "FORCED" => Some(Self::Forced),
+                "HANDED_OVER" => Some(Self::HandedOver),
                 _ => None,
             }
         }
@@ -3634,8 +3711,8 @@ pub struct AcquireRequest {
     /// fails with `CONFLICT`. That error has no effect, so the call can be retried with the same ID.
     #[prost(uint32, optional, tag = "19")]
     pub priority: ::core::option::Option<u32>,
-    /// The client's pending releases that could be in this request's way, also those of its earlier sessions. They take effect
-    /// before the acquisition. The response does not report them, so keep each one pending until `ReleaseHold` has.
+    /// Pending releases of the client, also of its earlier sessions. They take effect before the acquisition, and normally share its
+    /// Raft entry unless it has `no_wait`. Keep each one pending until `releases_ended` or `ReleaseHold` has confirmed it.
     /// A release that is refused, or whose session has expired, is ignored. At most 1,000 entries, with 100,000 IDs in total.
     #[prost(message, repeated, tag = "20")]
     pub releases: ::prost::alloc::vec::Vec<ReleaseHoldRequest>,
@@ -3697,6 +3774,10 @@ pub struct HoldStatus {
     /// the hold waits behind a key that is not a holder or waiter of its lock or election, such as a nested lock.
     #[prost(string, tag = "9")]
     pub warning: ::prost::alloc::string::String,
+    /// Set by `Acquire` if the request had `releases`, and all of those holds have ended. They then need no `ReleaseHold`, unless the
+    /// client must learn whether one was lost.
+    #[prost(bool, tag = "10")]
+    pub releases_ended: bool,
 }
 /// Nested message and enum types in `HoldStatus`.
 pub mod hold_status {
@@ -3995,6 +4076,9 @@ pub mod lost {
         ClaimEnded = 8,
         /// The shard was not released within the drain timeout, or a client deleted the ownership.
         Revoked = 9,
+        /// The hold was never granted, because a key that is no holder or waiter blocks its wait queue.
+        /// Release the hold, and report a conflict as for the same refusal of `Acquire`.
+        NameCollision = 10,
     }
     impl Code {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -4013,6 +4097,7 @@ pub mod lost {
                 Self::JobRemoved => "JOB_REMOVED",
                 Self::ClaimEnded => "CLAIM_ENDED",
                 Self::Revoked => "REVOKED",
+                Self::NameCollision => "NAME_COLLISION",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -4028,6 +4113,7 @@ pub mod lost {
                 "JOB_REMOVED" => Some(Self::JobRemoved),
                 "CLAIM_ENDED" => Some(Self::ClaimEnded),
                 "REVOKED" => Some(Self::Revoked),
+                "NAME_COLLISION" => Some(Self::NameCollision),
                 _ => None,
             }
         }
@@ -4624,6 +4710,61 @@ pub mod baton_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("baton.v1.Baton", "GetCapabilities"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns what the caller's roles allow, so that a user interface can offer only that. Changes nothing, and needs no quorum.
+        ///
+        /// POST /v1/auth/permissions
+        pub async fn get_permissions(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetPermissionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetPermissionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/GetPermissions",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "GetPermissions"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Signs out: revokes one auth token on every member, also for the sessions that it renews. Calls that are already open
+        /// continue. Idempotent.
+        ///
+        /// POST /v1/auth/revoke
+        pub async fn revoke_token(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RevokeTokenRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RevokeTokenResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/RevokeToken",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "RevokeToken"));
             self.inner.unary(req, path, codec).await
         }
         /// Sets the expected number of voters. While the cluster has more, autopilot removes each voter that stops. Fails with
@@ -7305,6 +7446,27 @@ pub mod baton_server {
             &self,
             request: tonic::Request<super::GetCapabilitiesRequest>,
         ) -> std::result::Result<tonic::Response<super::Capabilities>, tonic::Status>;
+        /// Returns what the caller's roles allow, so that a user interface can offer only that. Changes nothing, and needs no quorum.
+        ///
+        /// POST /v1/auth/permissions
+        async fn get_permissions(
+            &self,
+            request: tonic::Request<super::GetPermissionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetPermissionsResponse>,
+            tonic::Status,
+        >;
+        /// Signs out: revokes one auth token on every member, also for the sessions that it renews. Calls that are already open
+        /// continue. Idempotent.
+        ///
+        /// POST /v1/auth/revoke
+        async fn revoke_token(
+            &self,
+            request: tonic::Request<super::RevokeTokenRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RevokeTokenResponse>,
+            tonic::Status,
+        >;
         /// Sets the expected number of voters. While the cluster has more, autopilot removes each voter that stops. Fails with
         /// `FAILED_PRECONDITION` if the leader runs without `--autopilot`. Requires the `root` role if authentication is enabled.
         ///
@@ -8550,6 +8712,94 @@ pub mod baton_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetCapabilitiesSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/GetPermissions" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetPermissionsSvc<T: Baton>(pub Arc<T>);
+                    impl<
+                        T: Baton,
+                    > tonic::server::UnaryService<super::GetPermissionsRequest>
+                    for GetPermissionsSvc<T> {
+                        type Response = super::GetPermissionsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetPermissionsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::get_permissions(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetPermissionsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/RevokeToken" => {
+                    #[allow(non_camel_case_types)]
+                    struct RevokeTokenSvc<T: Baton>(pub Arc<T>);
+                    impl<T: Baton> tonic::server::UnaryService<super::RevokeTokenRequest>
+                    for RevokeTokenSvc<T> {
+                        type Response = super::RevokeTokenResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RevokeTokenRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::revoke_token(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RevokeTokenSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

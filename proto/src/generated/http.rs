@@ -4,6 +4,14 @@
         "/baton.v1.Baton/AskToRelease",
     ),
     (
+        "/v1/auth/permissions",
+        "/baton.v1.Baton/GetPermissions",
+    ),
+    (
+        "/v1/auth/revoke",
+        "/baton.v1.Baton/RevokeToken",
+    ),
+    (
         "/v1/barrier/close",
         "/baton.v1.Baton/CloseBarrier",
     ),

@@ -62,8 +62,8 @@ pub async fn acquire(
     let releases = std::mem::take(&mut request.releases);
     let limit = request.limit;
     let call = Acquisition::parse(coordinator, caller, request)?;
-    let (hold, is_new) = match releases.is_empty() {
-        true => call.enter().await?,
+    let (releases_ended, (hold, is_new)) = match releases.is_empty() {
+        true => (false, call.enter().await?),
         false => Box::pin(call.enter_after(releases)).await?,
     };
     let hold = Tracked::new(coordinator, hold);
@@ -91,6 +91,7 @@ pub async fn acquire(
         let warning = limit_warning(coordinator, semaphore, limit).await;
         status.warning = warning.unwrap_or_default();
     }
+    status.releases_ended = releases_ended;
     Ok(status)
 }
 
@@ -166,11 +167,12 @@ impl<'a> Acquisition<'a> {
         Ok(call(target, request.value.into()))
     }
 
-    /// Like [`enter`](Self::enter), and returns once `releases` have taken effect too.
+    /// Like [`enter`](Self::enter), and returns once `releases` have taken effect too. The first
+    /// result is that of [`Carried::end`].
     async fn enter_after(
         &self,
         releases: Vec<pb::ReleaseHoldRequest>,
-    ) -> Result<(StoredHold, bool), RpcError> {
+    ) -> Result<(bool, (StoredHold, bool)), RpcError> {
         let carried = Carried::new(self.coordinator, self.caller, releases).await?;
         // A release may be retried, so a shared entry guarantees no order. Only a plain waiter does
         // not depend on the order, because the release then grants it.
@@ -178,13 +180,12 @@ impl<'a> Acquisition<'a> {
             && !self.target.has_priority()
             && !matches!(self.target, Target::Presence(_));
         if carried.is_empty() || !is_waiter {
-            carried.end().await?;
-            return self.enter().await;
+            return Ok((carried.end().await?, self.enter().await?));
         }
         // The releases complete even if the acquisition is shed.
         let both = join(carried.end(), self.enter());
         let (released, entered) = self.coordinator.core().sharing_entries(both).await;
-        released.and(entered)
+        Ok((released?, entered?))
     }
 
     /// Creates the hold, or finds that an earlier call has. Also returns whether the hold is new.

@@ -2,6 +2,7 @@
 
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
+use batond_base::core_thread;
 use futures_util::future::try_join_all;
 use tokio::task::coop::consume_budget;
 
@@ -20,6 +21,8 @@ pub(super) struct Carried<'a> {
     caller: &'a Caller,
     /// Each session's lease, and its IDs in ascending order.
     sessions: Vec<(i64, Vec<u64>)>,
+    /// Whether the caller may not use one of the sessions.
+    is_denied: bool,
 }
 
 impl<'a> Carried<'a> {
@@ -34,17 +37,23 @@ impl<'a> Carried<'a> {
             let why = format!("`releases` has {count} entries, but the maximum is {SESSIONS_MAX}");
             return Err(RpcError::InvalidSessionRequest(why.into()));
         }
-        check_count("releases", releases.iter().map(|it| it.ids.len()).sum())?;
+        let count = releases.iter().map(|it| it.ids.len()).sum();
+        check_count("releases", count)?;
+        core_thread::leave_to_visit(count.max(releases.len())).await;
         let core = coordinator.core();
         let is_open = |lease| core.stale_state().is_sdk_session(lease);
         // This member may lag behind the opening of a session.
         if !releases.iter().all(|it| is_open(it.session)) {
             Box::pin(core.read_barrier()).await?;
         }
-        let mut sessions = Vec::new();
+        let (mut sessions, mut is_denied) = (Vec::new(), false);
         for release in releases {
             let (lease, ids) = (check_session(release.session)?, sorted_ids(release)?);
-            if !is_open(lease) || authorize_user(coordinator, caller, lease).is_err() {
+            if !is_open(lease) {
+                continue;
+            }
+            if authorize_user(coordinator, caller, lease).is_err() {
+                is_denied = true;
                 continue;
             }
             let mut pending = Vec::new();
@@ -62,6 +71,7 @@ impl<'a> Carried<'a> {
             coordinator,
             caller,
             sessions,
+            is_denied,
         })
     }
 
@@ -69,17 +79,21 @@ impl<'a> Carried<'a> {
         self.sessions.is_empty()
     }
 
-    /// Waits until this member has applied each release, or the release was refused.
+    /// Waits until this member has applied each release, or the release was refused. Returns
+    /// whether all holds have ended: a lost hold keeps its record until the client's own call.
     ///
     /// # Errors
     /// A release has failed for a reason that may pass, so its hold may still be in the way.
-    pub(super) async fn end(&self) -> Result<(), RpcError> {
+    pub(super) async fn end(&self) -> Result<bool, RpcError> {
         let (coordinator, caller) = (self.coordinator, self.caller);
         let sessions = self.sessions.iter().map(|(lease, ids)| async move {
             let results = end_all(coordinator, caller, *lease, ids, Reporting::Deferred).await;
+            let have_ended =
+                (results.iter()).all(|it| it.as_ref().is_ok_and(|hold| hold.lost.is_none()));
             let mut errors = results.into_iter().filter_map(Result::err);
-            errors.find(is_transient).map_or(Ok(()), Err)
+            errors.find(is_transient).map_or(Ok(have_ended), Err)
         });
-        try_join_all(sessions).await.map(drop)
+        let have_ended = try_join_all(sessions).await?;
+        Ok(!self.is_denied && !have_ended.contains(&false))
     }
 }

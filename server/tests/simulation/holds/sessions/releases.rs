@@ -176,3 +176,29 @@ fn a_renewal_ends_the_holds_that_it_lists() {
         session.holds(no_wait(lock(2))).await;
     });
 }
+
+#[test]
+fn a_follower_commits_a_carried_release_of_another_lock_in_the_same_entry() {
+    with_cluster(1, async |cluster| {
+        let session = Session::open(&cluster).await.on_follower(&cluster).await;
+        session.holds(lock(1)).await;
+        let other = request(2, What::Lock("b".into()));
+        let next = session.holds(carrying(session.pending([1]), other));
+        assert_eq!(session.entries(next).await, 1);
+    });
+}
+
+#[test]
+fn an_acquisition_confirms_its_releases_unless_a_hold_was_lost() {
+    with_cluster(1, async |cluster| {
+        let session = Session::open(&cluster).await;
+        let first = session.acquire(lock(1)).await.unwrap();
+        assert!(!first.releases_ended);
+        let second = session.acquire(carrying(session.pending([1]), lock(2)));
+        let second = second.await.unwrap();
+        assert!(second.releases_ended);
+        session.evict(second.key).await;
+        let third = session.acquire(carrying(session.pending([2]), lock(3)));
+        assert!(!third.await.unwrap().releases_ended);
+    });
+}
