@@ -42,6 +42,7 @@ from servers import (
 
 NAME = "bench"
 RAMP_UP_SECONDS = 0.25
+NO_WAIT = "baton-no-wait"  # Baton with background releases.
 
 
 @dataclass(frozen=True)
@@ -100,13 +101,17 @@ class Contender:
     def __init__(self, stack: ExitStack, language: Language, system: str, server: Server, via: str) -> None:
         self.library = language.peers.get(system, "Baton")
         self.label = f"{language.title} on {system}"
+        self.system = system
         self.server = server
         self.via = via
         self.term = self.current_term()
         self.peak_rates: dict[Workload, float] = defaultdict(float)
         self.rounds: dict[Workload, list[Round]] = defaultdict(list)
-        command = [*language.command, system, server.url if via == "leader" else server.followers[0], NAME]
-        self.client = stack.enter_context(running(command, server.variables, stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+        urls = server.url if via == "leader" else server.followers[0]
+        if via == "follower" and self.library == "Baton":
+            urls += f",{server.url}"  # A busy SDK sends its short calls to the leader, if that is one of its endpoints.
+        command, variables = [*language.command, system, urls, NAME], server.variables | {"BATON_ENDPOINT_ORDER": "listed"}
+        self.client = stack.enter_context(running(command, variables, stdin=subprocess.PIPE, stdout=subprocess.PIPE))
 
     def send(self, command: str, concurrency: int = 0) -> int:
         assert self.client.stdin and self.client.stdout
@@ -194,6 +199,8 @@ def measure(language: Language, peer: str, workloads: list[Workload], options: a
     """Runs the workloads on new servers, and returns Baton's clients followed by its peer's, if any."""
     with ExitStack() as stack:
         servers = {"baton": start_cluster(stack, options.batond, 3 if options.secure or peer != "redis" else 1, options.secure)}
+        if options.no_wait and peer != "redis":
+            servers[NO_WAIT] = servers["baton"]
         if peer in language.peers and not options.no_peers:
             servers[peer] = start_peer(stack, peer, options)
         roles = ["leader"] if peer == "redis" else dict.fromkeys(options.via)
@@ -221,6 +228,8 @@ def medians(rounds: list[Round]) -> list[str]:
 
 def row(language: Language, workload: Workload, baton: Contender, peer: Contender | None = None) -> str:
     name = str(workload) if baton.via == "leader" else f"{workload} via {baton.via}"
+    if baton.system == NO_WAIT:
+        name += ", only Baton's release does not wait"
     cells = [language.title, name, *medians(baton.rounds[workload])]
     if peer:
         ratios = [ours.rate / theirs.rate for ours, theirs in zip(baton.rounds[workload], peer.rounds[workload], strict=True)]
@@ -250,6 +259,7 @@ def main() -> None:
     parser.add_argument(
         "--via", choices=["leader", "follower"], nargs="+", default=["leader"], help="members that serve locks (default: leader)"
     )
+    parser.add_argument("--no-wait", action="store_true", help="also measure Baton's locks with background releases")
     parser.add_argument("--no-peers", action="store_true", help="measure only Baton")
     parser.add_argument("--secure", action="store_true", help="run Baton as three members with TLS and authentication")
     parser.add_argument("--language", choices=LANGUAGES, nargs="+", action="extend", help="default: all")
@@ -284,8 +294,9 @@ def main() -> None:
         for peer, workloads in groups.items():
             contenders = measure(language, peer, workloads, options)
             for workload in workloads:
-                for via in dict.fromkeys(contender.via for contender in contenders):
-                    print(row(language, workload, *(contender for contender in contenders if contender.via == via)), flush=True)
+                for ours in (contender for contender in contenders if contender.library == "Baton"):
+                    theirs = (contender for contender in contenders if contender.system == peer and contender.via == ours.via)
+                    print(row(language, workload, ours, *theirs), flush=True)
     print(f"\nMedians of {options.rounds} rounds of {options.seconds:g} s, with the range of the ratios.", end=" ")
     print("The µs columns are CPU time per operation.\n")
     if options.secure:

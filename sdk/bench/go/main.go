@@ -9,6 +9,7 @@ import (
 	"os"
 	"runtime/pprof"
 	"strconv"
+	"strings"
 	"time"
 
 	"baton.example/baton"
@@ -23,14 +24,17 @@ type (
 )
 
 // etcd.go adds its own entry, so that this file can be vetted without compiling gRPC.
-var locks = map[string]func(url string) lockFactory{"baton": batonLocks}
+var locks = map[string]func(urls string) lockFactory{
+	"baton":         func(urls string) lockFactory { return batonLocks(urls) },
+	"baton-no-wait": func(urls string) lockFactory { return batonLocks(urls, baton.BackgroundRelease()) },
+}
 
-func batonLocks(url string) lockFactory {
-	client, err := baton.New(baton.Options{Endpoints: []string{url}, TTL: ttlSeconds * time.Second})
+func batonLocks(urls string, options ...baton.AcquireOption) lockFactory {
+	client, err := baton.New(baton.Options{Endpoints: strings.Split(urls, ","), TTL: ttlSeconds * time.Second})
 	check(err)
 	return func(name string) lockFunc {
 		return func(ctx context.Context) (unlockFunc, error) {
-			hold, err := client.Lock(ctx, name)
+			hold, err := client.Lock(ctx, name, options...)
 			if err != nil {
 				return nil, err
 			}

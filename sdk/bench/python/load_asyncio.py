@@ -10,8 +10,8 @@ PAYLOAD = "x" * 100
 
 
 async def main() -> None:
-    _, url, name = sys.argv[1:]
-    client = baton.aio.Client([url])
+    system, urls, name = sys.argv[1:]
+    client = baton.aio.Client(urls.split(","))
     queue = client.queue(name)
     stopped = asyncio.Event()
     calls = 0
@@ -27,7 +27,7 @@ async def main() -> None:
         await queue.push(PAYLOAD)
 
     async def lock(caller: int) -> None:
-        async with client.lock(f"{name}/{caller}"):
+        async with client.lock(f"{name}/{caller}", background_release=system == "baton-no-wait"):
             pass
 
     async def repeat(call: Callable[[int], Awaitable[None]], caller: int) -> None:

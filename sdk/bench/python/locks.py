@@ -18,15 +18,15 @@ Unlock = Callable[[], object]
 Lock = Callable[[], Unlock]
 
 
-def baton_locks(url: str) -> Callable[[str], Lock]:
-    client = baton.Client([url], ttl=TTL_SECONDS)
+def baton_locks(urls: str, *, waits: bool = True) -> Callable[[str], Lock]:
+    client = baton.Client(urls.split(","), ttl=TTL_SECONDS)
 
     def lock(mutex: baton.Lock) -> Unlock:
         if not mutex.acquire():
             raise RuntimeError("the lock was not acquired")
         return mutex.release
 
-    return lambda name: partial(lock, client.lock(name))
+    return lambda name: partial(lock, client.lock(name, background_release=not waits))
 
 
 def etcd_locks(url: str) -> Callable[[str], Lock]:
@@ -49,4 +49,8 @@ def etcd_locks(url: str) -> Callable[[str], Lock]:
     return lambda name: partial(lock, name)
 
 
-LOCKS = {"baton": baton_locks, "etcd": etcd_locks}
+LOCKS: dict[str, Callable[[str], Callable[[str], Lock]]] = {
+    "baton": baton_locks,
+    "baton-no-wait": partial(baton_locks, waits=False),
+    "etcd": etcd_locks,
+}

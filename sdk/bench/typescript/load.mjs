@@ -13,7 +13,7 @@ const [system, url, name] = process.argv.slice(2);
 /** @type {Record<string, () => Promise<{ push(): Promise<unknown>, work(concurrency: number): Stop }>>} */
 const QUEUES = {
   async baton() {
-    const queue = new Client({ endpoints: [url] }).queue(name);
+    const queue = new Client({ endpoints: url.split(",") }).queue(name);
     return {
       push: () => queue.push(PAYLOAD),
       work(concurrency) {

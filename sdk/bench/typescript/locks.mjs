@@ -5,9 +5,9 @@ import { Client } from "../../typescript/dist/index.js";
 
 const TTL_SECONDS = 60;
 
-function batonLocks(url) {
-  const client = new Client({ endpoints: [url], ttl: TTL_SECONDS * 1000 });
-  return (name) => client.locks.acquire(name);
+function batonLocks(urls, backgroundRelease = false) {
+  const client = new Client({ endpoints: urls.split(","), ttl: TTL_SECONDS * 1000 });
+  return (name) => client.locks.acquire(name, { backgroundRelease });
 }
 
 function etcdLocks(url) {
@@ -16,4 +16,4 @@ function etcdLocks(url) {
 }
 
 /** @type {Record<string, (url: string) => (name: string) => Promise<{ release(): Promise<unknown> }>>} */
-export const LOCKS = { baton: batonLocks, etcd: etcdLocks };
+export const LOCKS = { baton: batonLocks, "baton-no-wait": (urls) => batonLocks(urls, true), etcd: etcdLocks };

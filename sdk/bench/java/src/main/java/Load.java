@@ -73,7 +73,7 @@ final class Load {
 
     private static void serve(String system, String url, String name) throws Exception {
         // A Baton client connects on first use, so the unused one costs nothing.
-        JobQueue queue = Client.builder().endpoints(url).build().queue(name);
+        JobQueue queue = Client.builder().endpoints(url.split(",")).build().queue(name);
         var locks = Locks.connect(system, url);
         IntFunction<Call> cycles = caller -> {
             var lock = locks.apply(name + "/" + caller);

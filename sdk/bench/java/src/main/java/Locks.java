@@ -20,12 +20,12 @@ final class Locks {
 
     private Locks() {}
 
-    private static Function<String, Callable<AutoCloseable>> batonLocks(String[] urls) {
+    private static Function<String, Callable<AutoCloseable>> batonLocks(String[] urls, boolean waits) {
         Client client = Client.builder()
                 .endpoints(urls)
                 .ttl(Duration.ofSeconds(TTL_SECONDS))
                 .build();
-        return name -> client.lock(name)::acquire;
+        return name -> (waits ? client.lock(name) : client.lock(name).backgroundRelease())::acquire;
     }
 
     /** Calls etcd. jetcd has no call timeout, so on its own it would keep waiting for a hung member. */
@@ -65,7 +65,8 @@ final class Locks {
 
     static Function<String, Callable<AutoCloseable>> connect(String system, String urls) throws Exception {
         return switch (system) {
-            case "baton" -> batonLocks(urls.split(","));
+            case "baton" -> batonLocks(urls.split(","), true);
+            case "baton-no-wait" -> batonLocks(urls.split(","), false);
             case "zookeeper" -> CuratorLocks.connect(urls, TTL_SECONDS);
             default -> etcdLocks(urls.split(","));
         };
