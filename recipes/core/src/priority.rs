@@ -9,7 +9,7 @@ use baton_proto::etcdserverpb::{Compare, DeleteRangeRequest, PutRequest, Request
 use baton_proto::log::QueueStep;
 use baton_proto::log::command::Op;
 
-use crate::job_queue::{Dir, split_key};
+use crate::job_queue::{Dir, is_broken_set, split_key};
 use crate::wait_queue::keys::{session_lease, split_last};
 use crate::{RESERVED, counter};
 
@@ -107,6 +107,8 @@ impl Priority {
             _ if !is_small => Self::Bulk,
             // A worker's results commit with its acknowledgement.
             _ if scope.ends_claim_in.is_some() => Self::Release,
+            // A purge marks a set in the transaction that deletes its parts.
+            Some(_) if is_broken_set(&put.key) => Self::Release,
             // An operator must be able to pause a queue or change its policy under overload.
             Some((_, Dir::Claim | Dir::Attempt | Dir::Line | Dir::Config)) => Self::Acquire,
             Some(_) => Self::Bulk,
@@ -305,6 +307,14 @@ mod tests {
         assert_eq!(of_step(0, 0, 1, Bytes::new()), Acquire);
         assert_eq!(of_step(0, 1, 0, large()), Bulk);
         assert_eq!(of_step(1, 0, 0, Bytes::new()), Bulk);
+    }
+
+    #[test]
+    fn a_purge_that_breaks_a_set_is_a_release() {
+        let keys = Keys::new("q").unwrap();
+        let part = delete(&keys.key(Dir::Body, "01000/a"));
+        let mark = put(&keys.broken_set(1), "0".into(), 0);
+        assert_eq!(of(vec![part, mark]), Release);
     }
 
     #[test]

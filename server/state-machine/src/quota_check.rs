@@ -100,10 +100,21 @@ impl State {
         txn: &TxnRequest,
         branches: &Branches,
     ) -> Result<(), ApplyError> {
+        self.check_scaled_quotas(txn, branches, 1)
+    }
+
+    /// Like [`check_txn_quotas`](Self::check_txn_quotas), against `factor` times each limit.
+    pub(crate) fn check_scaled_quotas(
+        &self,
+        txn: &TxnRequest,
+        branches: &Branches,
+        factor: u64,
+    ) -> Result<(), ApplyError> {
         if self.quotas.by_prefix.is_empty() {
             return Ok(());
         }
         let mut writes = Writes::new(self);
+        writes.factor = factor;
         writes.txn(txn, &mut branches.walk());
         writes.check()
     }
@@ -116,6 +127,8 @@ struct Writes<'a> {
     puts: BTreeMap<&'a Bytes, usize>,
     /// Ranges whose current keys are overwritten or deleted.
     replaced: Vec<KeyRange>,
+    /// The multiple of each limit that the writes may reach.
+    factor: u64,
 }
 
 impl<'a> Writes<'a> {
@@ -124,6 +137,7 @@ impl<'a> Writes<'a> {
             state,
             puts: BTreeMap::new(),
             replaced: Vec::new(),
+            factor: 1,
         }
     }
 
@@ -226,8 +240,8 @@ impl<'a> Writes<'a> {
                     spared.bytes,
                 ),
             ] {
-                if let Some(limit) = limit.filter(|it| after > used.max(it.saturating_add(spared)))
-                {
+                let allowed = |limit: u64| limit.saturating_mul(self.factor).saturating_add(spared);
+                if let Some(limit) = limit.filter(|it| after > used.max(allowed(*it))) {
                     return Err(ApplyError::QuotaExceeded(Arc::new(QuotaExceeded {
                         prefix: prefix.clone(),
                         resource,

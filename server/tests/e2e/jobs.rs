@@ -209,7 +209,9 @@ async fn a_batch_that_needs_several_entries_is_validated_first_and_reports_its_p
     assert_eq!(try_call(member, "push-all", jobs([6000; 3])).await.0, 429);
     assert_eq!(call(member, "stats", json!({})).await, json!({"free": "3"}));
 
-    // A later request of a list is not checked as a whole, but a quota still applies.
+    // A later request of a list is not checked as a whole, but ten times a quota still applies.
+    let admitted = json!({"jobs": vec![json!({}); 45], "admitted": true});
+    call(member, "push-all", admitted).await;
     let mut later = jobs([6000; 3]);
     later["admitted"] = true.into();
     let (_, refused) = try_call(member, "push-all", later).await;
@@ -218,5 +220,8 @@ async fn a_batch_that_needs_several_entries_is_validated_first_and_reports_its_p
         message.contains("the first 2 of 3 jobs were pushed, and the rest were not"),
         "{message}"
     );
-    assert_eq!(call(member, "stats", json!({})).await, json!({"free": "5"}));
+    assert_eq!(
+        call(member, "stats", json!({})).await,
+        json!({"free": "50"})
+    );
 }

@@ -53,9 +53,10 @@ pub enum Dir {
     Delivery,
     /// `config/set/<tag>`: when a set was opened. Exists until a job waits for the set.
     OpenSet,
-    /// `config/total/<tag>`: the number of parts that were pushed to a set.
+    /// `config/total/<tag>`: the number of parts that were pushed to a set. Parts that died before
+    /// this key was created belong to an earlier set with the same name.
     SetTotal,
-    /// `config/broken/<tag>`: why a set has lost parts. Its waiting jobs are dead-lettered.
+    /// `config/broken/<tag>`: a purge has deleted parts of a set, so its waiting jobs are dead-lettered.
     BrokenSet,
     /// `config/dead/<key>`: the ID of the dead job with the newest payload of a deduplication key.
     DeadKey,
@@ -127,6 +128,13 @@ pub fn split_key(key: &[u8]) -> Option<(&[u8], Dir)> {
     Some((queue, dir))
 }
 
+/// Whether `key` is in the [`Dir::BrokenSet`] of a queue.
+pub(crate) fn is_broken_set(key: &[u8]) -> bool {
+    split_key(key).is_some_and(|(queue, _)| {
+        key[PREFIX.len() + queue.len() + 1..].starts_with(Dir::BrokenSet.name().as_bytes())
+    })
+}
+
 /// Builds and parses the keys of one queue.
 #[derive(Clone, Debug)]
 pub struct Keys {
@@ -195,7 +203,7 @@ impl Keys {
     }
 
     /// Returns the key that a bulk deletion of a set's parts must write in the same transaction.
-    /// The value is the reason with which the set's waiting jobs are dead-lettered.
+    /// The value is the number of parts that had finished before the first deletion.
     pub fn broken_set(&self, set: u64) -> Bytes {
         self.key(Dir::BrokenSet, &format!("{set:016x}"))
     }

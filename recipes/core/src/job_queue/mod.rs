@@ -41,6 +41,7 @@ pub use dead_letter::{dead_letters, discard, revive, revive_by_id};
 pub use event::JobEvent;
 pub use finish::{Disposition, Finish, HeldJob, finish};
 pub use job::{InvalidJob, JobMetadata, NewJob, independent_len};
+pub(crate) use keys::is_broken_set;
 pub use keys::split_key;
 pub use keys::{Dir, Keys, PREFIX};
 pub use options::{JobOptions, shorten_stack_trace};

@@ -28,7 +28,7 @@ pub struct Relations {
     /// Whether dead parts of that set release the job.
     #[serde(skip_serializing_if = "is_default")]
     pub allows_dead_parts: bool,
-    /// The state of that set when it released the job.
+    /// The state of that set when the job was released or dead-lettered.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outcome: Option<Outcome>,
     /// Whether the job supersedes its predecessor.
@@ -45,7 +45,7 @@ pub struct Relations {
 pub struct Outcome {
     /// Number of parts that were pushed.
     pub total: u64,
-    /// Number of parts that no longer exist.
+    /// Number of parts that no longer exist, up to the first purge of a part.
     pub finished: u64,
     /// Number of dead parts.
     pub dead: u64,
@@ -91,6 +91,8 @@ impl Relations {
 pub struct Tags {
     /// Whether an acknowledgement has pushed the job.
     pub is_follow_up: bool,
+    /// Whether it was pushed with a delay. Any other delayed follow-up counts as in backoff.
+    pub is_scheduled: bool,
     /// See [`Relations::allows_dead_parts`].
     pub allows_dead_parts: bool,
     /// Hash of the deduplication key, by which a push finds the record of the completed job.
@@ -133,10 +135,15 @@ impl Tags {
             Some(tag)
         };
         let [after, part_of, tenant, key] = b"aptk".map(|letter| take(letter).unwrap_or(0));
-        let without_flag = rest.strip_suffix(b".d");
+        let [allows_dead_parts, is_scheduled, is_follow_up] = b"dsf".map(|letter| {
+            let before = rest.strip_suffix(&[b'.', letter]);
+            rest = before.unwrap_or(rest);
+            before.is_some()
+        });
         Self {
-            is_follow_up: without_flag.unwrap_or(rest).ends_with(b".f"),
-            allows_dead_parts: without_flag.is_some(),
+            is_follow_up,
+            is_scheduled,
+            allows_dead_parts,
             key,
             tenant,
             part_of,
@@ -147,7 +154,11 @@ impl Tags {
 
 impl fmt::Display for Tags {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let flags = [(".f", self.is_follow_up), (".d", self.allows_dead_parts)];
+        let flags = [
+            (".f", self.is_follow_up),
+            (".s", self.is_scheduled),
+            (".d", self.allows_dead_parts),
+        ];
         let mut flags = flags.into_iter().filter(|(_, is_set)| *is_set);
         flags.try_for_each(|(flag, _)| f.write_str(flag))?;
         let tags = [
@@ -176,6 +187,7 @@ mod tests {
             let names = [(); 3].map(|()| "é.t/".repeat(rng.random_range(0..3)));
             let tags = Tags {
                 is_follow_up: rng.random(),
+                is_scheduled: rng.random(),
                 allows_dead_parts: rng.random(),
                 key: rng.random_range(0..2),
                 ..Tags::of_names(names.each_ref().map(String::as_str))

@@ -301,6 +301,11 @@ impl Policy {
     ) -> Result<Self, InvalidPolicy> {
         let mut kept = if reset { Self::default() } else { self };
         unset.iter().try_for_each(|field| kept.unset(field))?;
+        // The earlier default, which `decode` fills in, gave way to a longer first backoff.
+        let earlier_max = |policy: Self| EARLIER_BACKOFF_MAX_MS.max(policy.backoff_ms.unwrap_or(0));
+        if kept.backoff_max_ms == Some(earlier_max(self)) {
+            kept.backoff_max_ms = kept.backoff_max_ms.max(changes.backoff_ms);
+        }
         let updated = changes.or(kept);
         updated.validate().map(|()| updated)
     }

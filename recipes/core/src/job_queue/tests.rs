@@ -156,6 +156,16 @@ fn only_a_policy_of_an_earlier_release_keeps_the_earlier_maximum_backoff() {
 }
 
 #[test]
+fn the_earlier_maximum_backoff_gives_way_to_a_longer_first_backoff() {
+    let slower = Policy {
+        backoff_ms: Some(3_600_000),
+        ..Policy::default()
+    };
+    let updated = Policy::decode(br#"{"attempts":100}"#).updated(slower, &[], false);
+    assert_eq!(updated.unwrap().backoff_max_ms, Some(3_600_000));
+}
+
+#[test]
 fn an_update_keeps_unmentioned_fields_and_validates_the_result() {
     let stored = Policy::decode(br#"{"attempts":3,"capacity":9,"backoff_max_ms":50}"#);
     let change = |json: &str| serde_json::from_str::<Policy>(json).unwrap();

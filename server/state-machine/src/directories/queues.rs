@@ -178,7 +178,7 @@ impl Queues {
             None => self.by_name.entry(name.into()).or_default(),
         };
         if tags.is_follow_up {
-            queue.follow_ups.update(dir, tail, tags.tenant, is_live);
+            queue.follow_ups.update(dir, tail, tags, is_live);
         }
         // A key with a tenant or a set may be the only one of that tenant or set.
         let entries = match (&role, tags.tenant | tags.part_of | tags.after) {
@@ -208,7 +208,7 @@ impl Queues {
                 .update(tags.part_of, |set| count(&mut set.parts, 1, is_live)),
             Role::DeadPart => queue
                 .sets
-                .update(tags.part_of, |set| count(&mut set.dead, 1, is_live)),
+                .update(tags.part_of, |set| set.note_death(created, is_live)),
             Role::Waiting(id) => queue.sets.update(tags.after, |set| {
                 if tags.allows_dead_parts {
                     include(&mut set.tolerant, id.clone(), is_live);
@@ -216,7 +216,9 @@ impl Queues {
                 include(&mut set.waiting, id, is_live);
             }),
             Role::OpenSet(tag) => queue.sets.update(tag, |set| set.is_open = is_live),
-            Role::SetTotal(tag) => queue.sets.update(tag, |set| set.has_total = is_live),
+            Role::SetTotal(tag) => queue
+                .sets
+                .update(tag, |set| set.note_total(created, is_live)),
             Role::BrokenSet(tag) => queue.sets.update(tag, |set| set.is_broken = is_live),
             Role::Completed(id) => include(
                 &mut queue.completed,
@@ -246,7 +248,7 @@ impl Queues {
     }
 }
 
-fn count(total: &mut u64, amount: u64, is_live: bool) {
+pub(super) fn count(total: &mut u64, amount: u64, is_live: bool) {
     *total = if is_live {
         *total + amount
     } else {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::include;
+use super::queues::count;
 use crate::visits::Counted;
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -10,16 +11,47 @@ pub(crate) struct Set {
     /// Number of unfinished parts, including dead ones.
     pub parts: u64,
     pub dead: u64,
+    /// Number of parts that died before the set began. They belong to an earlier set with its name.
+    pub earlier: u64,
+    /// Number of dead parts by the revision of their death.
+    deaths: BTreeMap<i64, u64>,
     /// IDs of the jobs that wait.
     pub waiting: BTreeSet<String>,
     /// IDs of the waiting jobs that allow dead parts.
     pub tolerant: BTreeSet<String>,
     /// Whether the set has a key in `config/set/`.
     pub is_open: bool,
-    /// Whether the set has a key in `config/total/`.
-    pub has_total: bool,
+    /// Create revision of the set's key in `config/total/`, or 0.
+    begun: i64,
     /// Whether the set has a key in `config/broken/`.
     pub is_broken: bool,
+}
+
+impl Set {
+    /// Counts the dead parts and all unfinished parts, without those of an earlier set.
+    pub fn dead_and_unfinished(&self) -> (u64, u64) {
+        (
+            self.dead - self.earlier,
+            self.parts.saturating_sub(self.earlier),
+        )
+    }
+
+    /// Takes note of the creation or deletion of a part's key in `dead/`.
+    pub(super) fn note_death(&mut self, created: i64, is_live: bool) {
+        let deaths = self.deaths.entry(created).or_default();
+        count(deaths, 1, is_live);
+        if *deaths == 0 {
+            self.deaths.remove(&created);
+        }
+        count(&mut self.dead, 1, is_live);
+        count(&mut self.earlier, (created < self.begun).into(), is_live);
+    }
+
+    /// Takes note of the creation or deletion of the set's key in `config/total/`.
+    pub(super) fn note_total(&mut self, created: i64, is_live: bool) {
+        self.begun = if is_live { created } else { 0 };
+        self.earlier = self.deaths.range(..self.begun).map(|(_, it)| it).sum();
+    }
 }
 
 /// The collections of tags list the sets for which a step has work.
@@ -41,9 +73,13 @@ impl Sets {
         let set = self.by_tag.entry(tag).or_default();
         change(set);
         let (is_awaited, is_idle) = (!set.waiting.is_empty(), set.parts == set.dead);
-        let has_died = is_idle && set.dead > 0 && !set.tolerant.is_empty();
-        let has_ended = is_idle && !is_awaited && !set.is_open && (set.has_total || set.is_broken);
-        include(&mut self.finished, tag, is_awaited && set.parts == 0);
+        let has_died = is_idle && set.dead > set.earlier && !set.tolerant.is_empty();
+        let has_ended = is_idle && !is_awaited && !set.is_open && (set.begun > 0 || set.is_broken);
+        include(
+            &mut self.finished,
+            tag,
+            is_awaited && set.parts == set.earlier,
+        );
         include(&mut self.died, tag, has_died);
         include(&mut self.broken, tag, is_awaited && set.is_broken);
         include(&mut self.ended, tag, has_ended);

@@ -281,7 +281,8 @@ impl Executor for Frozen {
         changes: &mut Changes,
     ) -> Result<(), ApplyError> {
         let whole = with_follow_ups(state, step, plan, archive)?;
-        state.check_plan(caller, &whole, archive)?;
+        let branches = state.admit_plan(caller, &whole, archive)?;
+        state.check_txn_quotas(&whole, &branches)?;
         state.write_unchecked(plan, archive, changes);
         for completion in &mut plan.completions {
             for follow_up in &step.finish[completion.index].follow_ups {
@@ -486,6 +487,10 @@ impl View for FrozenView<'_> {
 
     fn parts(&self, _: u64) -> (u64, u64) {
         (0, 0)
+    }
+
+    fn earlier_parts(&self, _: u64) -> u64 {
+        0
     }
 
     fn is_awaited(&self, _: u64) -> bool {

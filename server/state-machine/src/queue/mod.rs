@@ -22,7 +22,7 @@ use baton_recipes_core::job_queue::step::{
 use baton_recipes_core::job_queue::{Candidate, JobEvent, Keys, Policy, Run, id};
 
 pub(crate) use self::available::Cursors;
-use self::backpressure::{Feed, Pressure};
+use self::backpressure::{CEILING_FACTOR, Feed, Pressure};
 use self::frozen::{Frozen, Level17, Level20, Level21};
 use self::view::QueueView;
 use crate::applied::Changes;
@@ -153,14 +153,14 @@ impl State {
             };
             let (served, finishes) = (planner.deliveries().len(), !plan.result.finished.is_empty());
             if step.remaining > 0 && plan.events.contains(&JobEvent::Pushed) {
-                let added = step.remaining.saturating_add(plan.events.len() as u64);
+                let added = planner.added_by_list(plan.events.len() as u64);
                 // The jobs of later steps are assumed to be as large as these.
                 let each = step::stored_bytes(step, 0) / step.push.len() as u64;
                 let prefix = planner.keys().root().as_bytes();
                 self.check_room(prefix, added, added.saturating_mul(each))?;
             }
             let outcome = match plan.completions.is_empty() {
-                true => self.run_plan(caller, &plan, archive, changes),
+                true => self.run_plan(caller, step, &plan, archive, changes),
                 false => R::run_and_complete(self, caller, step, &mut plan, archive, changes),
             };
             match outcome {
@@ -238,30 +238,23 @@ impl State {
     fn run_plan(
         &mut self,
         caller: Option<&Caller>,
+        step: &QueueStep,
         plan: &Plan,
         archive: &dyn Archive,
         changes: &mut Changes,
     ) -> Result<(), ApplyError> {
         check_refusal(plan)?;
         if !plan.txn.success.is_empty() {
-            let branches = self.check_plan(caller, &plan.txn, archive)?;
+            let branches = self.admit_plan(caller, &plan.txn, archive)?;
+            // A list reserves no room, so concurrent lists may need more than the quota to complete.
+            let factor = if step.is_admitted { CEILING_FACTOR } else { 1 };
+            self.check_scaled_quotas(&plan.txn, &branches, factor)?;
             self.write_plan(plan, &branches, archive, changes);
         }
         Ok(())
     }
 
-    fn check_plan(
-        &self,
-        caller: Option<&Caller>,
-        txn: &TxnRequest,
-        archive: &dyn Archive,
-    ) -> Result<Branches, ApplyError> {
-        let branches = self.admit_plan(caller, txn, archive)?;
-        self.check_txn_quotas(txn, &branches)?;
-        Ok(branches)
-    }
-
-    /// Like [`check_plan`](Self::check_plan), without the quotas.
+    /// Checks a plan like a transaction, except against the quotas.
     fn admit_plan(
         &self,
         caller: Option<&Caller>,

@@ -45,12 +45,13 @@ impl State {
             .sets
             .all()
             .filter_map(|set| Some((set, set.waiting.first()?)));
-        let infos = largest(awaited, |(set, _)| (set.dead, set.parts)).map(|(set, id)| {
+        let infos = largest(awaited, |(set, _)| set.dead_and_unfinished()).map(|(set, id)| {
+            let (dead, parts) = set.dead_and_unfinished();
             let outcome = step::outcome(&view, keys, Tags::of(id).after);
             pb::JobSetInfo {
                 name: name(id).unwrap_or_default(),
-                parts: set.parts,
-                dead: set.dead,
+                parts,
+                dead,
                 waiting_job: id.clone(),
                 total: outcome.total,
                 finished: outcome.finished,

@@ -243,6 +243,10 @@ impl View for QueueView<'_> {
         set.map_or((0, 0), |set| (set.parts, set.dead))
     }
 
+    fn earlier_parts(&self, set: u64) -> u64 {
+        self.index.sets.get(set).map_or(0, |set| set.earlier)
+    }
+
     fn is_awaited(&self, set: u64) -> bool {
         self.index
             .sets

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use baton_proto::etcdserverpb::{RangeRequest, TxnRequest, TxnResponse};
+use baton_proto::etcdserverpb::{RangeRequest, RequestOp, TxnRequest, TxnResponse};
 use baton_proto::v1::JobState;
 
 use super::entry::{Entry, sort_for_removal};
@@ -16,9 +16,6 @@ use crate::txn::{delete, nested, put, response, when};
 
 /// Jobs per read.
 const PAGE_JOBS: usize = 480;
-
-/// The reason with which a job is dead-lettered if a part of its set is deleted in bulk.
-const PURGED: &str = "a purge has deleted unfinished parts of the set that this job waited for";
 
 /// A change of all jobs in some states. The executor runs each [`next`](Self::next) transaction and [records](Self::record) its
 /// response.
@@ -186,17 +183,37 @@ impl Purge {
         }
         let batch = take_batch(&mut self.page, BATCH_JOBS);
         let txns = removals(reader, &self.keys, &batch).await?.into_iter();
-        // A set must not finish because its parts have gone.
-        let parts = batch.iter().filter(|entry| entry.dir != Dir::Done);
-        let sets: BTreeSet<_> = parts.map(|entry| Tags::of(&entry.id).part_of).collect();
-        let lost = sets
-            .into_iter()
-            .filter(|set| *set != 0 && reader.is_set_pending(&self.keys, *set));
-        let lost = lost.map(|set| put(&self.keys.broken_set(set), PURGED.into(), 0));
+        let marks = self.break_sets(reader, &batch).await?;
         Ok(Some(when(
             Vec::new(),
-            txns.map(nested).chain(lost).collect(),
+            txns.map(nested).chain(marks).collect(),
         )))
+    }
+
+    /// Returns the writes that keep the sets of `batch` from finishing because their parts have gone.
+    async fn break_sets<R: Reader>(
+        &self,
+        reader: &R,
+        batch: &[Entry],
+    ) -> Result<Vec<RequestOp>, R::Error> {
+        let (keys, set_of) = (&self.keys, |entry: &Entry| Tags::of(&entry.id).part_of);
+        let parts = || batch.iter().filter(|entry| entry.dir != Dir::Done);
+        let mut sets: BTreeSet<_> = parts().map(set_of).collect();
+        sets.retain(|set| *set != 0 && reader.is_set_pending(keys, *set));
+        let ranges = sets
+            .iter()
+            .map(|set| [keys.broken_set(*set), keys.set_total(*set)].map(key_only));
+        let reads = read_each(reader, ranges.collect()).await?;
+        let marks = sets.iter().zip(reads).filter_map(|(&set, [mark, total])| {
+            let begun = total.range.kvs.first().map_or(0, |it| it.create_revision);
+            let is_earlier = |it: &Entry| it.dir == Dir::Dead && it.pair.create_revision < begun;
+            let loses_part = parts().any(|it| set_of(it) == set && !is_earlier(it));
+            (loses_part && mark.range.kvs.is_empty()).then(|| {
+                let finished = reader.batch_outcome(keys, set).map_or(0, |it| it.finished);
+                put(&keys.broken_set(set), finished.to_string().into(), 0)
+            })
+        });
+        Ok(marks.collect())
     }
 
     /// A broken set stays open, because its producer may yet push the job that waits for it.

@@ -69,6 +69,7 @@ pub(super) fn id_tags(job: &QueuePush, has_key_tags: bool, is_follow_up: bool) -
     match has_key_tags {
         true => Tags {
             is_follow_up,
+            is_scheduled: is_follow_up && job.due > 0,
             key: Tags::hash(&job.key),
             ..tags(job)
         },
@@ -168,6 +169,13 @@ pub fn pushed(
 }
 
 impl<R: Rules> Planner<'_, R> {
+    /// Estimates the number of jobs that a list adds, given that this first step adds `new`. The
+    /// jobs of the later steps are unknown, and are assumed to have the same share of duplicates.
+    pub fn added_by_list(&self, new: u64) -> u64 {
+        let later = self.step.remaining.saturating_mul(new);
+        new.saturating_add(later.div_ceil(self.step.push.len() as u64))
+    }
+
     /// Returns the plan, or the reason for refusing the push.
     pub(super) fn plan_push(&self, view: &impl View) -> Result<Plan, String> {
         let step = self.step;
@@ -325,7 +333,6 @@ impl<R: Rules> Planner<'_, R> {
         } else {
             len(view)
         };
-        // A list that begins with nothing but duplicates was admitted before, and must complete.
-        new == 0 || len.saturating_add(new).saturating_add(self.step.remaining) <= capacity
+        new == 0 || len.saturating_add(self.added_by_list(new)) <= capacity
     }
 }

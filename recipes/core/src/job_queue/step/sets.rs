@@ -5,6 +5,7 @@
 //! have begun, so the first part *opens* the set with a key, which the waiting job deletes.
 //!
 //! Finished parts leave no key, so the set's total is stored. All other counts are derived.
+//! Dead parts outlast their set, so those that are older than the total do not count.
 
 use std::collections::BTreeMap;
 
@@ -20,32 +21,42 @@ use crate::txn::{delete, put};
 /// Time after which an open set is forgotten, because its producer has probably failed.
 const OPEN_MS: u64 = 7 * 86_400_000;
 
+/// The reason with which the waiting jobs of a broken set are dead-lettered.
+const PURGED: &str = "a purge has deleted unfinished parts of the set that this job waited for";
+
 /// The sets that a push names, by tag.
 pub(super) type Named = BTreeMap<u64, Additions>;
 
 /// The jobs that a push adds to one set.
 #[derive(Default)]
 pub(super) struct Additions {
-    /// Number of parts, without those that replace a dead part.
     parts: u64,
+    /// Number of those that replace a dead part of the set.
+    replacements: u64,
     has_waiter: bool,
+    /// Whether the push can be the start of a batch: it has a part, or is an empty batch.
+    may_begin: bool,
 }
 
 /// Returns the state of the set with this tag. A set that earlier rules have begun has no total,
 /// so its finished parts are unknown.
 pub fn outcome(view: &impl View, keys: &Keys, set: u64) -> Outcome {
-    let (parts, dead) = view.parts(set);
-    let total = number(view, &keys.set_total(set)).max(parts);
+    let ((parts, dead), earlier) = (view.parts(set), view.earlier_parts(set));
+    let parts = parts.saturating_sub(earlier);
+    let total = number(view, &keys.set_total(set)).unwrap_or(0).max(parts);
+    // A purged part has gone too, but has not finished.
+    let before_purge = number(view, &keys.broken_set(set)).unwrap_or(u64::MAX);
     Outcome {
         total,
-        finished: total - parts,
-        dead,
+        finished: (total - parts).min(before_purge),
+        dead: dead - earlier,
     }
 }
 
-fn number(view: &impl View, key: &[u8]) -> u64 {
-    let parse = || str::from_utf8(&view.value(key)?).ok()?.parse().ok();
-    parse().unwrap_or(0)
+/// Returns `None` if the key does not exist.
+fn number(view: &impl View, key: &[u8]) -> Option<u64> {
+    let value = view.value(key)?;
+    Some(String::from_utf8_lossy(&value).parse().unwrap_or(0))
 }
 
 /// Checks a job whose deduplication key belongs to the job `holder`, which may stand in for it.
@@ -71,7 +82,7 @@ pub(super) fn expired(view: &impl View, keys: &Keys, now: u64, limit: usize) -> 
     let oldest = view.oldest(dir.trim_end_matches('/').as_bytes(), limit);
     let expired = oldest
         .iter()
-        .take_while(|key| now.saturating_sub(number(view, key)) >= OPEN_MS);
+        .take_while(|key| now.saturating_sub(number(view, key).unwrap_or(0)) >= OPEN_MS);
     expired.map(delete).collect()
 }
 
@@ -120,13 +131,17 @@ impl<R: Rules> Planner<'_, R> {
                     job.part_of
                 ));
             }
-            set.parts += u64::from(!replaces_dead_part);
+            set.parts += 1;
+            set.replacements += u64::from(replaces_dead_part);
+            set.may_begin = true;
         }
         if after == 0 {
             return Ok(());
         }
         let is_named = named.contains_key(&after);
-        named.entry(after).or_default().has_waiter = true;
+        let set = named.entry(after).or_default();
+        set.has_waiter = true;
+        set.may_begin |= job.allows_empty_set && !self.step.is_admitted;
         if !is_named && !self.has_begun(view, after) && !(R::HAS_PIPELINES && job.allows_empty_set)
         {
             return Err(format!(
@@ -152,18 +167,27 @@ impl<R: Rules> Planner<'_, R> {
             if !R::HAS_OUTCOMES {
                 continue;
             }
-            // The keys of an earlier set with this name may not have been deleted yet.
-            let (parts, dead) = view.parts(set);
+            let (total, (parts, dead)) = (keys.set_total(set), view.parts(set));
             let has_ended = !is_open && !is_awaited && parts == dead && !self.has_staged(view, set);
-            let before = match has_ended {
-                true => {
-                    ops.push(delete(&keys.broken_set(set)));
-                    parts
+            let mut stored = number(view, &total);
+            // The keys of an earlier set with this name may not have been deleted yet.
+            if has_ended {
+                ops.push(delete(&keys.broken_set(set)));
+                if stored.take().is_some() {
+                    ops.push(delete(&total));
+                    plan.breaks.push(ops.len());
                 }
-                false => outcome(view, keys, set).total,
+            }
+            // The index does not show the parts that die in the step of a follow-up.
+            let may_have_dead = dead > 0 || self.origin.is_some() && parts > 0;
+            let count = match stored {
+                Some(stored) => stored.saturating_add(added.parts - added.replacements),
+                None if has_ended && added.may_begin => added.parts,
+                // A new total would disown the set's dead parts.
+                None if may_have_dead => continue,
+                None => parts + added.parts,
             };
-            let total = before.saturating_add(added.parts).to_string();
-            ops.push(put(&keys.set_total(set), total.into(), 0));
+            ops.push(put(&total, count.to_string().into(), 0));
         }
     }
 
@@ -202,10 +226,9 @@ impl<R: Rules> Planner<'_, R> {
         let keys = &self.keys;
         for id in view.stranded().take(PROMOTE_MAX) {
             let (entry, set) = (keys.waiting(id), Tags::of(id).after);
-            let reason = view.value(&keys.broken_set(set)).unwrap_or_default();
-            let metadata = view.metadata(&entry).unwrap_or_default();
-            let dead = metadata.failed(0, &String::from_utf8_lossy(&reason));
-            let dead = Disposition::Dead(dead.died_at(self.step.now));
+            let mut metadata = view.metadata(&entry).unwrap_or_default();
+            metadata.relations.outcome = Some(outcome(view, keys, set));
+            let dead = Disposition::Dead(metadata.failed(0, PURGED).died_at(self.step.now));
             let job = HeldJob::new(id.to_owned(), view.revision() + 1, None, metadata, None);
             self.dispose(view, job, dead, vec![delete(&entry)], plan);
             plan.txn.success.push(delete(&keys.open_set(set)));

@@ -5,6 +5,7 @@
 //! [`Dir::DeadKey`].
 
 use baton_proto::etcdserverpb::RequestOp;
+use baton_proto::mvccpb::KeyValue;
 
 use super::{Plan, Planner, Rules, View};
 use crate::job_queue::dead_letter::{deletion, supersede_dead};
@@ -58,7 +59,7 @@ impl<R: Rules> Planner<'_, R> {
     }
 
     /// Returns the operations on the dead job with `key`, when the job `id` gets a new payload,
-    /// and whether `id` takes its place in a set.
+    /// and whether `id` takes the place of a part that its set's total counts.
     pub(super) fn supersede_dead(
         &self,
         view: &impl View,
@@ -82,7 +83,10 @@ impl<R: Rules> Planner<'_, R> {
             true => ops.extend(deletion(&self.keys, &dead)),
             false => ops.extend(entry.as_ref().map(supersede_dead)),
         }
-        let is_part = Tags::of(&*dead).part_of != 0;
-        (ops, is_deleted && is_part)
+        let is_counted = |entry: KeyValue| {
+            let total = view.find(&self.keys.set_total(Tags::of(&*dead).part_of));
+            total.is_some_and(|it| it.create_revision <= entry.create_revision)
+        };
+        (ops, is_deleted && entry.is_some_and(is_counted))
     }
 }

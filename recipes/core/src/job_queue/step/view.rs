@@ -80,6 +80,9 @@ pub trait View {
     /// Counts the unfinished parts of the set with this tag, and the dead ones among them.
     fn parts(&self, set: u64) -> (u64, u64);
 
+    /// Counts the dead parts among them that an earlier set with the same name has left.
+    fn earlier_parts(&self, set: u64) -> u64;
+
     /// Whether a job waits for the set with this tag.
     fn is_awaited(&self, set: u64) -> bool;
 

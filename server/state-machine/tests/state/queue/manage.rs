@@ -155,6 +155,11 @@ impl Reader for Store {
         self.shared().world.state.is_set_pending(keys, set)
     }
 
+    fn batch_outcome(&self, keys: &Keys, set: u64) -> Option<pb::BatchOutcome> {
+        let World { state, rows, .. } = &self.shared().world;
+        Some(state.batch_outcome(keys, set, rows))
+    }
+
     fn error(error: ManageError) -> ManageError {
         error
     }

@@ -102,6 +102,57 @@ fn a_purge_of_parts_dead_letters_the_waiting_job() {
 }
 
 #[test]
+fn a_revived_waiting_job_does_not_count_purged_parts_as_finished() {
+    let (mut world, _) = with_dead_part(false);
+    let waiting = world.state.awaited_sets(&keys(), &world.rows).remove(0);
+    world.purge(&[pb::JobState::Claimed, pb::JobState::Dead]);
+    world.step(step());
+    world.revive(&waiting.waiting_job);
+    assert_eq!(world.take(9)[0].batch, Some(outcome(3, 1, 0)));
+}
+
+/// Returns a world in which the set has ended with a dead part.
+fn with_ended_set() -> World {
+    let (mut world, running) = with_dead_part(true);
+    world.step(finish(&running, Action::Acknowledge));
+    world
+}
+
+#[test]
+fn a_batch_that_reuses_a_name_ignores_the_dead_parts_of_the_earlier_one() {
+    for (has_upkeep, has_purge) in [(false, false), (true, false), (true, true)] {
+        let mut world = with_ended_set();
+        if has_upkeep {
+            world.step(step());
+        }
+        world.step(push([part(job("d")), waiter()]));
+        if has_purge {
+            world.purge(&[pb::JobState::Dead]);
+        }
+        let jobs = world.take(9);
+        world.step(finish(&jobs, Action::Acknowledge));
+        assert_eq!(world.take(9)[0].batch, Some(outcome(1, 1, 0)));
+    }
+}
+
+#[test]
+fn a_job_that_is_pushed_alone_waits_for_the_dead_parts_of_an_ended_set() {
+    let mut world = with_ended_set();
+    world.step(push([waiter()]));
+    assert_eq!(world.take(9).len(), 1, "only the first waiting job runs");
+}
+
+#[test]
+fn a_part_that_is_added_to_a_set_of_earlier_rules_keeps_its_dead_parts() {
+    let mut world = world();
+    world.step(at_level(21, push([part(job("a")), waiter()])));
+    let first = world.take(9);
+    world.step(fail_fatally(&first));
+    world.step(push([part(job("b"))]));
+    assert_eq!(world.drain(0), ["b"]);
+}
+
+#[test]
 fn a_purge_of_parts_dead_letters_a_waiting_job_that_is_pushed_later() {
     let mut world = world();
     world.step(push([part(job("a"))]));

@@ -100,13 +100,24 @@ fn a_repeated_list_needs_no_room() {
 }
 
 #[test]
-fn an_admitted_push_skips_the_capacity_but_not_a_quota() {
+fn later_jobs_are_assumed_to_have_the_same_share_of_duplicates() {
     let mut world = world();
-    world.limit_jobs(&keys(), 2);
+    let list = |remaining| QueueStep {
+        push: vec![keyed("j", "k"); 10],
+        ..with_remaining(remaining)
+    };
+    let is_full = [21, 20].map(|it| world.step(list(it)).result.is_full);
+    assert_eq!(is_full, [true, false]);
+}
+
+#[test]
+fn an_admitted_push_skips_the_capacity_and_stops_at_ten_times_a_quota() {
+    let mut world = world();
+    world.limit_jobs(&keys(), 1);
     let admitted = QueueStep {
         capacity: 1,
         is_admitted: true,
-        ..push([job("a"), job("b")])
+        ..push(vec![job("j"); 10])
     };
     assert!(!world.step(admitted.clone()).result.is_full);
     assert!(matches!(

@@ -271,7 +271,7 @@ impl Episode {
             } else {
                 &self.model
             };
-            if model.is_pending(&job.spec.part_of) {
+            if model.is_pending(&job.spec.part_of) && !job.is_disowned {
                 self.model.broken_sets.insert(job.spec.part_of.clone());
             }
         }
@@ -427,7 +427,7 @@ impl Episode {
 
 /// Applies a step up to its claim. Returns `None` if the step is refused.
 fn predict(mut model: Model, step: &QueueStep) -> Option<Model> {
-    model.broken_sets = model.sets_that_stay_broken();
+    model.begin_step();
     let (mut sets, mut pushes) = (model.unfinished_sets(), vec![(step, String::new())]);
     for finish in step.finish.iter().filter(|it| it.action() != Action::Start) {
         model.job(&finish.id).claim = None;
@@ -476,6 +476,7 @@ fn new_ids(step: &QueueStep, jobs: &[QueuePush], is_follow_up: bool) -> Vec<pb::
             job.priority as u16,
             Tags {
                 is_follow_up,
+                is_scheduled: is_follow_up && job.due > 0,
                 ..tags(job)
             },
         )

@@ -26,6 +26,8 @@ pub struct Job {
     pub replaces: bool,
     /// Whether the key has had a newer payload while the job was dead.
     pub is_outdated: bool,
+    /// Whether the job is a dead part, and a later batch has begun under the name of its set.
+    pub is_disowned: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -36,6 +38,8 @@ pub struct Model {
     pub open_sets: BTreeSet<String>,
     /// The sets of which a purge has deleted parts.
     pub broken_sets: BTreeSet<String>,
+    /// The sets that had parts when the current step began, but had ended.
+    ended_sets: BTreeSet<String>,
     /// The tenants that were served at a priority while another could have been.
     pub overtakers: BTreeMap<(u32, String), BTreeSet<String>>,
     pub covered: BTreeSet<&'static str>,
@@ -147,6 +151,15 @@ impl Model {
         {
             self.open_sets.insert(spec.part_of.clone());
         }
+        if self.ended_sets.remove(&spec.part_of) {
+            for job in self
+                .jobs
+                .iter_mut()
+                .filter(|it| it.spec.part_of == spec.part_of)
+            {
+                job.is_disowned = true;
+            }
+        }
         self.pushes += 1;
         self.jobs.push(Job {
             id,
@@ -185,7 +198,7 @@ impl Model {
             let mut parts = before
                 .jobs
                 .iter()
-                .filter(|it| it.spec.part_of == job.spec.after);
+                .filter(|it| it.spec.part_of == job.spec.after && !it.is_disowned);
             if before.broken_sets.contains(&job.spec.after) {
                 (job.awaits_set, job.died) = (false, Some(now));
                 self.covered.insert("breakage");
@@ -194,14 +207,27 @@ impl Model {
                 self.covered.insert("release");
             }
         }
-        self.broken_sets = before.sets_that_stay_broken();
+        self.reset_ended_sets(&before);
     }
 
-    /// A set whose parts have all ended, and that no job may wait for, is reset.
-    pub fn sets_that_stay_broken(&self) -> BTreeSet<String> {
-        let lasts =
-            |set: &&String| self.is_pending(set) || self.live().any(|it| it.spec.part_of == **set);
-        self.broken_sets.iter().filter(lasts).cloned().collect()
+    pub fn begin_step(&mut self) {
+        let before = self.clone();
+        self.reset_ended_sets(&before);
+        self.ended_sets = before.unfinished_sets();
+        self.ended_sets
+            .retain(|set| !set.is_empty() && before.has_ended(set));
+    }
+
+    /// Whether a set's parts have all ended, and no job may wait for it.
+    fn has_ended(&self, set: &str) -> bool {
+        !self.is_pending(set) && self.live().all(|it| it.spec.part_of != set)
+    }
+
+    fn reset_ended_sets(&mut self, before: &Self) {
+        self.broken_sets.retain(|set| !before.has_ended(set));
+        for job in &mut self.jobs {
+            job.is_disowned &= !before.has_ended(&job.spec.part_of);
+        }
     }
 
     pub fn dead_letter(&mut self, job: &Job, now: u64) {
@@ -215,6 +241,7 @@ impl Model {
         if self.holder(&job.spec.key).is_none() {
             let mut job = job.clone();
             (job.died, job.attempt, job.spec.due) = (None, 0, 0);
+            job.is_disowned = false;
             self.remove(&job.id);
             self.jobs.push(job);
             self.covered.insert("revival");
