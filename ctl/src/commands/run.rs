@@ -44,7 +44,7 @@ Environment of the command:
 
 Examples:
   batonctl run --singleton --cron '*/5 * * * *' -- ./report.sh
-  batonctl run --singleton --cron '0 3 * * sun' --time-zone Europe/Berlin --missed last -- ./backup.sh",
+  batonctl run --singleton --cron '0 3 * * sun' --time-zone Europe/Berlin --missed skip -- ./backup.sh",
     mut_arg("timeout", |timeout| timeout.hide(true))
 )]
 pub struct Run {
@@ -67,7 +67,7 @@ pub struct Run {
     #[arg(long)]
     name: Option<String>,
     /// Catch-up policy for missed runs
-    #[arg(long, value_enum, default_value_t = CatchUp::Skip)]
+    #[arg(long, value_enum, default_value_t = CatchUp::Last)]
     missed: CatchUp,
     #[command(flatten)]
     options: Options,
@@ -277,6 +277,7 @@ impl Run {
             leave: self.options.leave,
             stdin: None,
             stdout: None,
+            stderr_tail: None,
             what: format!("the run scheduled for {time}"),
             kind: HoldKind::Run,
             requested: Box::pin(std::future::pending()),

@@ -60,10 +60,10 @@ async fn a_reserved_name_is_refused_before_a_run_is_due() {
 }
 
 #[tokio::test]
-async fn the_exit_code_of_a_run_is_listed() {
+async fn the_last_missed_run_starts_and_its_exit_code_is_listed() {
     let server = Server::start().await;
     server.ok("put baton.recipes/cron/job 0").await;
-    let line = "run --singleton --name=job --cron=@yearly --missed=last --time-zone=Asia/Tokyo";
+    let line = "run --singleton --name=job --cron=@yearly --time-zone=Asia/Tokyo";
     let run = Background::with_script(&server.address, line, "exit 3");
     run.wait_for_stderr("failed with exit code 3").await;
     let listed = server.ok("schedule list").await.out;
