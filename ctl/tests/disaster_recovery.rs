@@ -103,6 +103,7 @@ async fn release(member: &Member, fencing_token: i64) {
     let request = ReleaseRequest {
         of: Some(Of::Lock(LOCK.to_owned())),
         fencing_token,
+        forced: false,
     };
     api(member).release(request).await.expect("a release");
 }

@@ -107,6 +107,8 @@ fn end(hold: &PastHold) -> &'static str {
         End::Released => "released",
         End::Expired => "expired",
         End::Revoked => "closed",
+        End::Forced => "forced",
+        End::HandedOver => "handed-over",
     }
 }
 

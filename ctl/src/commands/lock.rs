@@ -268,6 +268,7 @@ async fn release(context: &Context, name: &str, token: Token) -> Result<()> {
     let request = pb::ReleaseRequest {
         of: Some(pb::release_request::Of::Lock(name.to_owned())),
         fencing_token: token.revision(),
+        forced: true,
     };
     let is_released = match context
         .administer(async |it| it.release(request).await)

@@ -206,6 +206,11 @@ pub enum Effect {
         /// SHA-256 of the token.
         token_hash: Bytes,
     },
+    /// One auth token was invalidated.
+    TokenRevoked {
+        /// As in [`TokenAssigned`](Self::TokenAssigned).
+        token_hash: Bytes,
+    },
     /// All of a user's existing tokens were invalidated.
     TokensEnded {
         /// The user's name.

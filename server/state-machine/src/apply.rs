@@ -133,6 +133,7 @@ impl State {
             Some(Op::RoleGrantPermission(request)) => auth.grant_permission(request, changes),
             Some(Op::RoleRevokePermission(request)) => auth.revoke_permission(request, changes),
             Some(Op::AssignToken(request)) => auth.assign_token(request, changes),
+            Some(Op::RevokeToken(request)) => Ok(self.revoke_token(request, changes)),
             Some(Op::BindSession(request)) => self.bind_session(caller, request, changes),
             Some(Op::DataDiffers(found)) => self.data_differs(found, response_context, changes),
             Some(Op::BumpRevision(bump)) => {

@@ -84,8 +84,8 @@ impl Item for Created {
 struct Directory {
     /// Never empty.
     keys: Sorted<Created>,
-    /// The last revision that deleted a key older than all of `keys`, here or in the [`counterparts`]. Used only for diagnostics,
-    /// and 0 after a restart.
+    /// The last revision that deleted a key that all of `keys` waited for, here or in the [`counterparts`]. Used only for
+    /// diagnostics, and 0 after a restart.
     advanced_at: i64,
     /// The [`extra_permits`] of `keys`, by create revision.
     extra_permits: Sums,
@@ -310,7 +310,10 @@ impl Directories {
         if slot != Slot::START {
             return;
         }
-        directory.note_deletion(created, deleted);
+        // Readers do not wait for each other.
+        if !path[..path.len() - 1].ends_with(READERS.as_bytes()) {
+            directory.note_deletion(created, deleted);
+        }
         if directory.keys.is_empty() {
             self.by_path.remove(path);
             self.memory -= memory::of_directory(path);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use baton_proto::log::command::Op;
 use baton_proto::log::stored_hold::End;
-use baton_proto::log::{Command, StoredHold};
+use baton_proto::log::{Caller, Command, StoredHold};
 use baton_recipes_core::RESERVED;
 use baton_recipes_core::wait_queue::{keys, lock};
 use bytes::Bytes;
@@ -13,6 +13,8 @@ use crate::applied::Changes;
 use crate::entry::with_value;
 use crate::{Archive, Event, Holder, NUMBERED_WRITERS_LEVEL, Response, State};
 
+/// First feature level at which a command's caller can name the end of a hold.
+const NAMED_ENDS_LEVEL: u32 = 22;
 /// Locks with longer names are not recorded.
 const NAME_BYTES_MAX: usize = 4096;
 /// Values and labels are truncated to this length.
@@ -33,9 +35,11 @@ impl State {
     ) {
         let events = changes.events.iter().flat_map(|revision| &revision.events);
         let locks: BTreeSet<Bytes> = events.filter_map(|it| lock_of(it, command.level)).collect();
+        let named = command.caller.as_ref().map_or(End::None, Caller::hold_end);
         let end = match command.op {
             Some(Op::Expire(_)) => End::Expired,
             Some(Op::LeaseRevoke(_) | Op::Invalidate(_)) => End::Revoked,
+            _ if named != End::None && command.level >= NAMED_ENDS_LEVEL => named,
             _ => End::Released,
         };
         for lock in locks {

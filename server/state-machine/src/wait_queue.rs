@@ -118,8 +118,8 @@ impl State {
         self.key_of(first?)
     }
 
-    /// Returns the revision at which the oldest key of `directory`, created at `create_revision`, became the oldest. Falls back
-    /// to `create_revision` if that happened before this state was loaded.
+    /// Returns the revision at which the oldest key of `directory`, created at `create_revision`, stopped waiting for older keys.
+    /// Falls back to `create_revision` if that happened before this state was loaded.
     pub fn first_since(&self, directory: &KeyRange, create_revision: i64) -> i64 {
         let queue = self.index.directories().under(directory);
         let advanced_at = queue.advanced_at(create_revision);

@@ -42,6 +42,7 @@ async fn release(client: &Client, name: &str, fencing_token: i64) {
     let request = ReleaseRequest {
         of: Some(release_request::Of::Lock(name.into())),
         fencing_token,
+        forced: false,
     };
     let released = BatonClient::new(client.channel()).release(request).await;
     assert!(released.expect("a response").into_inner().released);

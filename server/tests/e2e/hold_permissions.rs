@@ -245,6 +245,7 @@ async fn reserved_names_are_rejected_even_for_root() {
         let release = v1::ReleaseRequest {
             of: Some(v1::release_request::Of::Lock(name.into())),
             fencing_token: 1,
+            forced: true,
         };
         let release = server.call(root, "/baton.v1.Baton/Release", release);
         outcomes.push(release.await);

@@ -743,3 +743,47 @@ async fn a_malformed_semaphore_limit_hides_no_other_resource() {
     api.call("/v1/overview", json!({})).await;
     api.call("/v1/session/list", json!({})).await;
 }
+
+#[tokio::test]
+async fn the_history_tells_a_forced_release_and_a_handover_from_a_release() {
+    let cluster = start_single().await;
+    let api = Api(&cluster.members[0], "");
+    api.call("/v1/history/keep", json!({"count": 10})).await;
+    let token = async || {
+        api.call("/v1/line", json!({"election": "e"})).await["places"][0]["fencing_token"].clone()
+    };
+    for label in ["released", "forced", "deposed"] {
+        api.acquire(label, json!({"election": "e"})).await;
+    }
+    let session = api
+        .acquire("next", json!({"election": "e", "priority": 1}))
+        .await;
+    for forced in [false, true] {
+        let request = json!({"election": "e", "fencing_token": token().await, "forced": forced});
+        api.call("/v1/release", request).await;
+    }
+    let request = json!({"election": "e", "fencing_token": token().await, "session": session});
+    api.call("/v1/hand-over", request).await;
+    let history = api.call("/v1/history", json!({"lock": "e"})).await;
+    let ends = json!(["RELEASED", "FORCED", "HANDED_OVER", null]);
+    assert_eq!(column(&history["holds"], "/end"), entries(&ends));
+}
+
+#[tokio::test]
+async fn a_caller_may_change_only_what_its_roles_can_write() {
+    let server = AuthServer::start(&[]).await;
+    let member = &server.cluster.members[0];
+    Api(member, &server.root).put("k/a", "", 1).await;
+    Api(member, &server.root).put("other", "", 2).await;
+    let lock = |name| json!({"resource": {"kind": "LOCK", "name": name}});
+    let key = |key| json!({"key": base64(key)});
+    let targets = json!({"targets": [
+        lock("k/a"), lock("other"), key("k/a"), key("other"), {"session": 1}, {"session": 2},
+    ]});
+    let user = Api(member, &server.user);
+    let expected = json!({
+        "readable": [{"key": base64("k/"), "range_end": base64("k0")}],
+        "may_change": [true, false, true, false, true, false],
+    });
+    assert_eq!(user.call("/v1/auth/permissions", targets).await, expected);
+}

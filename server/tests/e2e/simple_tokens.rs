@@ -1,12 +1,13 @@
 //! Simple authentication tokens, which the members store (`--auth-token=simple`).
 
 use baton_proto::etcdserverpb as pb;
+use baton_proto::v1;
 use baton_test_cluster::watcher::create_request;
 
 use crate::baton;
 use crate::support::auth::{AuthServer, authenticate, call_rpc, enable_auth};
 use crate::support::http::post;
-use crate::support::{requests, start_cluster};
+use crate::support::{requests, start_cluster, until};
 
 /// A client may authenticate at one member and fail over to another that has not applied the token yet.
 #[tokio::test]
@@ -30,6 +31,36 @@ async fn a_new_token_is_immediately_valid_at_all_members() {
                 call_rpc::<_, pb::RangeResponse>(channel, path, Some(token.clone()), range());
             result.await.expect("the token is known");
         }
+    }
+}
+
+#[tokio::test]
+async fn a_revoked_token_is_refused_at_all_members_and_the_users_other_token_is_not() {
+    let cluster = start_cluster(&baton().flag("--bcrypt-cost=4"), 3).await;
+    let first = cluster.members[0].client().channel();
+    enable_auth(&first).await;
+    let (token, other) = (
+        authenticate(&first, "both").await,
+        authenticate(&first, "both").await,
+    );
+    let request = v1::RevokeTokenRequest {
+        token: token.clone(),
+    };
+    let revoke = call_rpc(
+        first,
+        "/baton.v1.Baton/RevokeToken",
+        Some(token.clone()),
+        request,
+    );
+    let response: v1::RevokeTokenResponse = revoke.await.expect("a response");
+    assert!(response.revoked);
+    for member in &cluster.members {
+        let put = async |token: &str| {
+            let (channel, token) = (member.client().channel(), Some(token.to_owned()));
+            call_rpc::<_, ()>(channel, "/etcdserverpb.KV/Put", token, requests::put("k/a")).await
+        };
+        until("the token is refused", async || put(&token).await.is_err()).await;
+        put(&other).await.expect("a write");
     }
 }
 

@@ -242,6 +242,7 @@ fn assert_one_try_succeeds_after_release(
             let release = ReleaseRequest {
                 of: Some(of("job".to_owned())),
                 fencing_token: holder.held().await.expect("the lock is acquired"),
+                forced: false,
             };
             let is_released = Cell::new(false);
             let early = members[..3].iter().map(async |member| {

@@ -122,6 +122,7 @@ fn a_retry_reports_a_lost_hold_as_lost() {
             let eviction = pb::ReleaseRequest {
                 of: Some(Of::Lock("lock".into())),
                 fencing_token: it.acquire().await.expect("a hold").fencing_token,
+                forced: true,
             };
             it.baton.release(eviction).await.expect("a release");
             it.acquire().await.expect("a status").state() == State::Lost

@@ -130,6 +130,11 @@ impl Auth {
                         tokens.assign(user, token_hash);
                     }
                 }
+                Effect::TokenRevoked { token_hash } => {
+                    if let Tokens::Simple(tokens) = &self.tokens {
+                        tokens.revoke(token_hash);
+                    }
+                }
                 Effect::TokensEnded { user } => {
                     self.revocations.lock().of_users.insert(user.clone(), now);
                     if let Tokens::Simple(tokens) = &self.tokens {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use baton_proto::log::RevokeToken;
 use parking_lot::Mutex;
 use rand::RngExt;
 use ring::digest::{SHA256, digest};
@@ -98,6 +99,20 @@ impl SimpleTokens {
             };
             self.known.lock().users.insert(hash, token);
         }
+    }
+
+    /// Returns the command that revokes a token on every member, or `None` if the token is malformed.
+    pub fn revocation(token: &str) -> Option<RevokeToken> {
+        let (letters, _) = token.split_once('.')?;
+        Some(RevokeToken {
+            token_hash: hash(letters).to_vec().into(),
+            binding_hash: hash(token).to_vec().into(),
+        })
+    }
+
+    /// Invalidates a token by its hash.
+    pub fn revoke(&self, token_hash: &[u8]) {
+        self.known.lock().users.remove(token_hash);
     }
 
     /// Invalidates a user's tokens.

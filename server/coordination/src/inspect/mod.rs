@@ -14,6 +14,7 @@ mod lock_status;
 pub mod locks;
 pub mod monitoring;
 pub mod overview;
+pub mod permissions;
 pub mod possible_deadlocks;
 pub mod problems;
 mod queue_page;

@@ -1,8 +1,11 @@
 //! RPCs that change a queue from outside a hold: forced release, release requests, limits, proclaim and handover.
 
+use std::borrow::Cow;
+
 use baton_proto::etcdserverpb::response_op::Response;
 use baton_proto::etcdserverpb::{PutRequest, RangeRequest, TxnRequest, TxnResponse};
 use baton_proto::log::Caller;
+use baton_proto::log::stored_hold::End;
 use baton_proto::mvccpb::KeyValue;
 use baton_proto::v1 as pb;
 use baton_recipes_core::txn::{delete, nested};
@@ -26,15 +29,14 @@ const REQUEST_BATCH_MAX: usize = 100;
 const OWN_KEYS_MAX: i64 = 1000;
 
 impl Coordinator {
-    /// Deletes the holder, waiter or candidate with this fencing token, if there is one.
-    pub async fn force_release(
+    /// The Release RPC: deletes the holder, waiter or candidate with a fencing token, if there is one.
+    pub async fn release_by_token(
         &self,
         caller: &Caller,
-        of: QueueName,
-        fencing_token: i64,
+        request: pb::ReleaseRequest,
     ) -> Result<pb::ReleaseResponse, RpcError> {
-        let core = self.core();
-        let (name, directory, is_semaphore) = of.resolve()?;
+        let (core, fencing_token) = (self.core(), request.fencing_token);
+        let (name, directory, is_semaphore) = QueueName::from(request.of).resolve()?;
         core.stale_state()
             .may_write(Some(caller), directory.start())?;
         if fencing_token <= 0 {
@@ -62,9 +64,22 @@ impl Coordinator {
             txn.success
                 .push(delete(&semaphore::slots_key(&name, fencing_token)));
         }
-        let caller = with_note(caller, &pb::ReleaseResponse { released: true });
+        let mut caller = with_note(caller, &pb::ReleaseResponse { released: true });
+        if request.forced {
+            caller = Cow::Owned(self.ending_holds_as(End::Forced, &caller));
+        }
         let released = self.rpc.write(&caller, txn).await?.succeeded;
         Ok(pb::ReleaseResponse { released })
+    }
+
+    /// Returns a caller whose write the hold history records as `end`.
+    fn ending_holds_as(&self, end: End, caller: &Caller) -> Caller {
+        let mut caller = caller.clone();
+        // The entry needs a newer feature level, which must not prevent a rollback for nothing.
+        if self.core().stale_state().holds_kept() > 0 {
+            caller.set_hold_end(end);
+        }
+        caller
     }
 
     /// Writes a release request for every holder, or only for the one with `fencing_token`.
@@ -224,7 +239,7 @@ impl Coordinator {
             None => false,
         });
         let candidate = candidate.ok_or(RpcError::NoSuccessor)?;
-        let key = &leader.key;
+        let (key, caller) = (&leader.key, &self.ending_holds_as(End::HandedOver, caller));
         let handed = if candidate.lease == leader.lease {
             let txns = election::hand_over_in_session(&election, key, fencing_token, &candidate);
             Box::pin(self.resign_and_appoint(caller, txns)).await?

@@ -125,12 +125,12 @@ macro_rules! without_resource {
 
 without_resource! {
     AddGuardRequest, CloseSessionRequest, DescribeSessionRequest, ExtendJobsRequest,
-    GetCapabilitiesRequest, GetDiagnosticsRequest, GetOverviewRequest, GetQuorumRequest,
-    GetWaitGraphRequest, KeepHistoryRequest, ListGuardsRequest, ListLocksRequest, ListQueuesRequest,
-    ListQuotasRequest, ListRequest, ListSchedulesRequest, ListSessionsRequest,
+    GetCapabilitiesRequest, GetDiagnosticsRequest, GetOverviewRequest, GetPermissionsRequest,
+    GetQuorumRequest, GetWaitGraphRequest, KeepHistoryRequest, ListGuardsRequest, ListLocksRequest,
+    ListQueuesRequest, ListQuotasRequest, ListRequest, ListSchedulesRequest, ListSessionsRequest,
     ListShardGroupsRequest, OpenSessionRequest, ReleaseHoldRequest, RemoveGuardRequest,
-    RemoveQuotaRequest, RenewSessionRequest, ResizeClusterRequest, SetQuotaRequest,
-    WatchSessionRequest
+    RemoveQuotaRequest, RenewSessionRequest, ResizeClusterRequest, RevokeTokenRequest,
+    SetQuotaRequest, WatchSessionRequest
 }
 
 impl NamesResource for pb::AcquireRequest {

@@ -128,6 +128,10 @@ table! {
         // Capabilities
         GetCapabilities(pb::GetCapabilitiesRequest): Anonymous, skips_admission, served_out_of_service;
 
+        // Authentication
+        GetPermissions(pb::GetPermissionsRequest): Authenticated, served_out_of_service;
+        RevokeToken(pb::RevokeTokenRequest): Authenticated, not_rate_limited;
+
         // Autopilot
         ResizeCluster(pb::ResizeClusterRequest): Root;
 
@@ -178,10 +182,10 @@ table! {
 
         // Job queues
         PushJob(pb::PushJobRequest): KeyPermissions, batchable, deduplicated, limits(field_limits::push_job);
-        PushJobs(pb::PushJobsRequest): KeyPermissions, deduplicated, limits(field_limits::push_jobs);
-        NextJobs(pb::NextJobsRequest): KeyPermissions, priority(classify::next_jobs), essential, long_poll, deduplicated,
+        PushJobs(pb::PushJobsRequest): KeyPermissions, short, deduplicated, limits(field_limits::push_jobs);
+        NextJobs(pb::NextJobsRequest): KeyPermissions, priority(classify::next_jobs), essential, brief, long_poll, deduplicated,
             fingerprint(classify::next_jobs_fingerprint), limits(field_limits::next_jobs), in_session(|it| it.session);
-        TakeJobs(pb::TakeJobsRequest): KeyPermissions, long_poll, deduplicated, limits(field_limits::take_jobs),
+        TakeJobs(pb::TakeJobsRequest): KeyPermissions, brief, long_poll, deduplicated, limits(field_limits::take_jobs),
             in_session(|it| it.session);
         SelectQueue(pb::SelectQueueRequest): KeyPermissions, long_poll;
         StartJob(pb::StartJobRequest): KeyPermissions, release, accepts_expired_token;
@@ -189,7 +193,7 @@ table! {
         ExtendJob(pb::ExtendJobRequest): KeyPermissions, renewal, accepts_expired_token;
         ExtendJobs(pb::ExtendJobsRequest): KeyPermissions, renewal, urgent, accepts_expired_token, in_session(|it| it.session);
         AcknowledgeJob(pb::AcknowledgeJobRequest): KeyPermissions, batchable, release, deduplicated, accepts_expired_token;
-        AcknowledgeJobs(pb::AcknowledgeJobsRequest): KeyPermissions, release, deduplicated, accepts_expired_token;
+        AcknowledgeJobs(pb::AcknowledgeJobsRequest): KeyPermissions, short, release, deduplicated, accepts_expired_token;
         FailJob(pb::FailJobRequest): KeyPermissions, batchable, release, deduplicated, accepts_expired_token;
         ReturnJob(pb::ReturnJobRequest): KeyPermissions, batchable, release, deduplicated, accepts_expired_token;
         DeadJobs(pb::DeadJobsRequest): KeyPermissions;

@@ -8,7 +8,7 @@ use baton_proto::log::command::Op;
 use baton_proto::log::{
     AcquireHold, AddGuard, AddToCounter, AssignToken, BeginStateHash, BindSession, DataDiffers,
     EndLeases, Expire, GrantLease, KeepHistory, OpenSession, Publish, QueueStep, ReleaseHold,
-    RemoveGuard, RemoveQuota, SetQuota, V2Change, V2Event, V2Expire,
+    RemoveGuard, RemoveQuota, RevokeToken, SetQuota, V2Change, V2Event, V2Expire,
 };
 use baton_proto::v1::CountResponse;
 use baton_recipes_core::session_holds::{Ended, Entered};
@@ -201,5 +201,5 @@ proposals! {
 
 without_response! {
     Publish Expire BeginStateHash AssignToken DataDiffers V2Expire AddGuard RemoveGuard GrantLease
-    KeepHistory EndLeases SetQuota RemoveQuota BindSession OpenSession
+    KeepHistory EndLeases SetQuota RemoveQuota BindSession OpenSession RevokeToken
 }

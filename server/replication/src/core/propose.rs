@@ -7,6 +7,7 @@ use std::time::Duration;
 use baton_proto::log::command::Op;
 use baton_proto::log::{Caller, Command};
 use baton_proto::peer::{ProposeRequest, Purpose, SettleRequest, SettleResponse, call, reply};
+use baton_recipes_core::priority::QueueWork;
 use baton_state_machine::ApplyError;
 use batond_base::chaos::{Point, reach};
 use batond_base::core_thread;
@@ -119,7 +120,12 @@ impl Core {
             let id = proposer.id();
             let shared_cost = self.shared_cost(&op);
             let level = match self.feature_level() {
-                LEVEL.. if is_above_floor(&op) => LEVEL,
+                // Below this level, all members ignore the end that a caller names.
+                LEVEL.. if is_above_floor(&op) || caller.is_some_and(|it| it.hold_end != 0) => {
+                    LEVEL
+                }
+                // A tick is a plain transaction, but needs the current rules of a queue's quota too.
+                LEVEL.. if QueueWork::of(&op) == QueueWork::Jobs => LEVEL,
                 _ if is_above_floor(&op) => return Err(ProposeError::MembersTooOld),
                 // Not higher, so that a member of the previous release can still start or join.
                 FLOOR.. => FLOOR,
@@ -399,7 +405,11 @@ impl Core {
 
 /// Whether the previous release would apply `op` differently, or not at all.
 fn is_above_floor(op: &Op) -> bool {
-    matches!(op, Op::QueueStep(step) if step.rules > FLOOR)
+    match op {
+        Op::QueueStep(step) => step.rules > FLOOR,
+        Op::RevokeToken(_) => true,
+        _ => false,
+    }
 }
 
 /// Whether `op` may be proposed below the floor, because every release applies it. An operator must

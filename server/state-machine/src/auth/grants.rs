@@ -83,6 +83,18 @@ impl<'a> Permissions<'a> {
         });
         allow(cover(spans, range))
     }
+
+    /// Returns the readable keys, as sorted, disjoint ranges.
+    pub fn readable(&self) -> Vec<KeyRange> {
+        let unbounded = || Bytes::from_static(&[0]);
+        let Some((names, roles)) = self.limits else {
+            return vec![KeyRange::new(unbounded(), unbounded())];
+        };
+        let granted = names.iter().filter_map(|name| roles.get(name));
+        let spans = Spans::new(granted.flat_map(|role| &role.read.0).cloned());
+        let range = |(start, end): Span| KeyRange::new(start, end.unwrap_or_else(unbounded));
+        spans.0.into_iter().map(range).collect()
+    }
 }
 
 fn allow(is_allowed: bool) -> Result<(), ApplyError> {

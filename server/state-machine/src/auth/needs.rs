@@ -76,6 +76,8 @@ impl State {
                 })
             }
             Some(Op::LeaseGrant(_) | Op::GrantLease(_)) => Ok(()),
+            // The caller has shown the token.
+            Some(Op::RevokeToken(_)) => Ok(()),
             Some(Op::LeaseRevoke(revoke)) => leases(revoke.id),
             Some(Op::BindSession(bind)) => leases(bind.lease),
             Some(Op::Alarm(alarm)) if alarm.action == AlarmAction::Get as i32 => Ok(()),

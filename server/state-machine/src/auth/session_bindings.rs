@@ -2,7 +2,7 @@
 //!
 //! A binding ends with its lease. It holds only the hash of the token.
 
-use baton_proto::log::{BindSession, Caller, SessionBinding};
+use baton_proto::log::{BindSession, Caller, RevokeToken, SessionBinding};
 
 use crate::applied::Changes;
 use crate::{ApplyError, Effect, Response, State, rows};
@@ -53,9 +53,31 @@ impl State {
             Effect::AllTokensEnded => Some(None),
             _ => None,
         });
-        let Some(user) = revoked else { return };
+        if let Some(user) = revoked {
+            let is_revoked =
+                |it: &SessionBinding| user.as_ref().is_none_or(|user| *user == it.user);
+            self.unbind_tokens(is_revoked, changes);
+        }
+    }
+
+    pub(crate) fn revoke_token(
+        &mut self,
+        request: &RevokeToken,
+        changes: &mut Changes,
+    ) -> Response {
+        let token_hash = request.token_hash.clone();
+        changes.effects.push(Effect::TokenRevoked { token_hash });
+        self.unbind_tokens(|it| it.token_hash == request.binding_hash, changes);
+        Response::Done
+    }
+
+    fn unbind_tokens(
+        &mut self,
+        is_revoked: impl Fn(&SessionBinding) -> bool,
+        changes: &mut Changes,
+    ) {
         for (lease, binding) in &mut self.session_bindings {
-            if user.as_ref().is_none_or(|user| *user == binding.user) {
+            if is_revoked(binding) {
                 binding.token_hash.clear();
                 record(*lease, Some(binding), changes);
             }

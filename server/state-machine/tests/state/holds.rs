@@ -1,8 +1,8 @@
 //! Tests of the lock hold history.
 
-use baton_proto::log::KeepHistory;
 use baton_proto::log::stored_hold::End;
-use baton_state_machine::{NUMBERED_WRITERS_LEVEL, Table};
+use baton_proto::log::{Caller, KeepHistory};
+use baton_state_machine::{KeyRange, NUMBERED_WRITERS_LEVEL, Table};
 
 use crate::world::{IntoOp, World, compact, delete, expire, grant, leased, put, revoke, txn};
 
@@ -109,4 +109,35 @@ fn the_history_keeps_the_configured_number_of_holds() {
     assert_eq!(sessions(&world).count(), 0);
     assert_eq!(world.rows.len_of(Table::Meta), rows - 3);
     assert_eq!(world.reloaded(), world.state);
+}
+
+#[test]
+fn a_caller_names_the_end_of_a_hold_from_level_22_on() {
+    for (level, end) in [(21, End::Released), (22, End::Forced)] {
+        let mut world = World::new();
+        world.level = level;
+        world.apply(KeepHistory { count: 10 });
+        world.apply(grant(1, 60));
+        world.apply(leased("job/1", "", 1));
+        world.caller = Some(Caller {
+            hold_end: End::Forced.into(),
+            ..Caller::default()
+        });
+        world.apply(delete("job/1"));
+        assert_eq!(history(&world)[0].3, end);
+    }
+}
+
+#[test]
+fn a_reader_holds_since_the_writer_left_even_after_another_reader_leaves() {
+    let mut world = World::new();
+    for (lease, key) in (1..).zip(["job/1", "job/+readers/0/2", "job/+readers/0/3"]) {
+        world.apply(grant(lease, 60));
+        world.apply(leased(key, "", lease));
+    }
+    let last_reader = world.state.revision();
+    let acquired = world.apply(delete("job/1")).revision;
+    world.apply(delete("job/+readers/0/2"));
+    let queue = KeyRange::directory(b"job");
+    assert_eq!(world.state.first_since(&queue, last_reader), acquired);
 }

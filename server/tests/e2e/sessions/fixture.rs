@@ -84,7 +84,11 @@ pub fn reason<T: std::fmt::Debug>(outcome: Result<T, Status>) -> Reason {
 pub async fn force_release(client: &Client, name: &str, fencing_token: i64) {
     let of = Some(pb::release_request::Of::Lock(name.into()));
     let response = baton(client)
-        .release(pb::ReleaseRequest { of, fencing_token })
+        .release(pb::ReleaseRequest {
+            of,
+            fencing_token,
+            forced: true,
+        })
         .await;
     assert!(response.expect("a response").into_inner().released);
 }

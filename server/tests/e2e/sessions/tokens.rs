@@ -93,6 +93,27 @@ async fn a_simple_token_that_its_session_keeps_in_use_is_valid_until_the_session
     assert!(put(&server).await.is_err());
 }
 
+async fn revoke(server: &AuthServer) -> bool {
+    let request = pb::RevokeTokenRequest {
+        token: server.user.clone(),
+    };
+    let response = server.call(&server.user, "/baton.v1.Baton/RevokeToken", request);
+    let response: pb::RevokeTokenResponse = response.await.unwrap();
+    response.revoked
+}
+
+#[tokio::test]
+async fn a_revoked_token_no_longer_renews_its_session() {
+    let (server, session) = start(&[]).await;
+    assert!(revoke(&server).await);
+    assert!(renew(&server, &server.user, session).await.is_err());
+}
+
+#[tokio::test]
+async fn a_jwt_is_reported_as_not_revoked() {
+    assert!(!revoke(&start(&[JWT]).await.0).await);
+}
+
 async fn keep_alive(server: &AuthServer, token: &str, id: i64) -> Result<(), Status> {
     let path = "/etcdserverpb.Lease/LeaseKeepAlive";
     server

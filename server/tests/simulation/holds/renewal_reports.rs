@@ -80,6 +80,7 @@ impl Session {
         let released = self.member.release(pb::ReleaseRequest {
             of: Some(pb::release_request::Of::Lock("a".into())),
             fencing_token,
+            forced: true,
         });
         released.await.expect("a forced release");
     }

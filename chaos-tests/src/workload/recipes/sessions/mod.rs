@@ -208,7 +208,11 @@ impl Actor {
         drop(belief);
         if is_evicted {
             let of = Some(wanted.of.clone());
-            let eviction = pb::ReleaseRequest { of, fencing_token };
+            let eviction = pb::ReleaseRequest {
+                of,
+                fencing_token,
+                forced: true,
+            };
             session.evict(id, eviction).await?;
             // This is the retry of a client that missed the first response.
             session.acquire(request).await?;

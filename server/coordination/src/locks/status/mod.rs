@@ -207,15 +207,19 @@ impl Coordinator {
 
     /// Returns a lower bound on how long an entry of `status` has held or waited.
     pub(crate) fn age(&self, status: &Status, entry: StatusEntry<'_>) -> Duration {
-        let since = match entry.index == 0 && entry.position() == 0 && status.limit().is_none() {
-            true => self.first_since(status, entry.pair),
-            false => Some(entry.pair.create_revision),
+        let joined = entry.pair.create_revision;
+        let since = match status.front().next() {
+            // The readers that waited together acquired together.
+            Some(first) if entry.position() == 0 && status.limit().is_none() => self
+                .first_since(status, first.pair)
+                .map(|at| at.max(joined)),
+            _ => Some(joined),
         };
         since.map_or(Duration::ZERO, |since| self.wait_queues.since(since))
     }
 
-    /// Returns the revision at which the key `first` became the oldest of `status`, or `None` if it
-    /// has been deleted since it was read.
+    /// Returns the revision at which `first`, the oldest key of `status`, stopped waiting for older
+    /// keys, or `None` if it has been deleted since it was read.
     pub(crate) fn first_since(&self, status: &Status, first: &KeyValue) -> Option<i64> {
         let directory = match status.limit() {
             Some(_) => KeyRange::directory(semaphore::queue(status.name()).as_bytes()),

@@ -27,15 +27,6 @@ pub(super) async fn why(
     }
 }
 
-pub(super) async fn release(
-    coordinator: &Coordinator,
-    caller: &Caller,
-    request: pb::ReleaseRequest,
-) -> Result<pb::ReleaseResponse, RpcError> {
-    let (of, token) = (request.of.into(), request.fencing_token);
-    coordinator.force_release(caller, of, token).await
-}
-
 pub(super) async fn ask_to_release(
     coordinator: &Coordinator,
     caller: &Caller,

@@ -18,6 +18,7 @@ mod quotas;
 mod sessions;
 mod shards;
 mod stream;
+mod tokens;
 
 use baton_proto::v1 as pb;
 use batond_coordination::barriers::latch;
@@ -45,6 +46,10 @@ impl Baton {
 dispatch::service! {
     // Capabilities
     unary get_capabilities(GetCapabilities) -> pb::Capabilities = capabilities::get;
+
+    // Authentication
+    unary get_permissions(GetPermissions) -> pb::GetPermissionsResponse = inspect::permissions::get;
+    unary revoke_token(RevokeToken) -> pb::RevokeTokenResponse = tokens::revoke;
 
     // Autopilot
     unary resize_cluster(ResizeCluster) -> pb::ResizeClusterResponse = autopilot::resize;
@@ -128,7 +133,7 @@ dispatch::service! {
     // Locks and semaphores
     listing line(Line) -> pb::LineResponse = locks::line;
     unary why(Why) -> pb::WhyResponse = locks::why;
-    unary release(Release) -> pb::ReleaseResponse = locks::release;
+    unary release(Release) -> pb::ReleaseResponse = Coordinator::release_by_token;
     unary ask_to_release(AskToRelease) -> pb::AskToReleaseResponse = locks::ask_to_release;
     unary check_fence(CheckFence) -> pb::CheckFenceResponse = locks::check_fence;
     unary set_limit(SetLimit) -> pb::SetLimitResponse = locks::set_limit;

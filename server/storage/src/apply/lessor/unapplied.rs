@@ -93,6 +93,7 @@ impl Unapplied {
             | Op::ReleaseHold(_)
             | Op::Compact(_)
             | Op::AssignToken(_)
+            | Op::RevokeToken(_)
             | Op::BindSession(_)
             | Op::BeginStateHash(_)
             | Op::V2Change(_)
