@@ -11,6 +11,7 @@ use clap::{Args, Subcommand};
 use futures_util::FutureExt;
 
 use super::presence::while_registered;
+use super::session::labeled_handle;
 use super::timeout::seconds;
 use crate::context::Context;
 use crate::error::{Failure, Result};
@@ -96,7 +97,8 @@ impl Group {
 impl Join {
     async fn run(self, context: &Context) -> Result<()> {
         let reporter = Reporter { quiet: self.quiet };
-        let group = context.handle().group(&self.name)?.ttl(self.ttl);
+        let baton = labeled_handle(context, &self.command);
+        let group = baton.group(&self.name)?.ttl(self.ttl);
         let joining = async {
             let membership = group.join(&self.member, self.value.as_bytes()).await?;
             reporter.report(format_args!("{:?} joined {:?}", self.member, self.name));

@@ -9,6 +9,7 @@ use futures_util::FutureExt;
 
 use super::presence::while_registered;
 use super::probe;
+use super::session::labeled_handle;
 use super::timeout::seconds;
 use crate::context::Context;
 use crate::error::{Failure, NOT_ACQUIRED, Result};
@@ -153,7 +154,8 @@ impl Register {
         let mut instance = Instance::new(&self.address).weight(self.weight);
         instance.id = self.id.unwrap_or(instance.id);
         instance.metadata.extend(self.metadata);
-        let service = context.handle().service(&self.name)?.ttl(self.ttl);
+        let baton = labeled_handle(context, &self.command);
+        let service = baton.service(&self.name)?.ttl(self.ttl);
         let check = self.check.health_check(&self.address)?;
         let registering = async {
             let registration = match check {

@@ -197,6 +197,13 @@ pub async fn close_after<T>(context: &Context, session: Session, work: &Result<T
     }
 }
 
+/// Returns a handle whose leases have the default label.
+pub fn labeled_handle(context: &Context, command: &[OsString]) -> Baton {
+    Baton::builder(&context.client)
+        .label(label(command))
+        .build()
+}
+
 /// Returns the default session label, such as `alice@web1 pid 4711: ./report.sh`.
 fn label(command: &[OsString]) -> String {
     let mut label = BatonBuilder::process_label();

@@ -13,10 +13,12 @@ use baton_client::{
     WatchError, Watcher,
 };
 use baton_recipes_core::txn::response::pairs;
+use baton_recipes_core::wait_queue::keys;
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::Baton;
+use crate::labels::is_denied;
 use crate::response::revision;
 use crate::retry::{Backoff, OUTAGE, is_transient};
 use crate::session::{HealthReporter, ShutdownDelay, revoke};
@@ -77,6 +79,8 @@ pub(super) struct Keeper<C> {
     key: String,
     what: String,
     content: C,
+    /// Stored with each lease, as a session's label is.
+    label: Option<String>,
     ttl: Duration,
     lease: Option<i64>,
     /// The granted TTL, which can exceed the requested one.
@@ -123,6 +127,7 @@ impl<C: Content> Keeper<C> {
             key,
             what,
             content,
+            label: baton.lease_label(),
             ttl,
             lease: None,
             granted_ttl: ttl,
@@ -270,11 +275,23 @@ impl<C: Content> Keeper<C> {
             self.sent.push(value.clone());
         }
         let unchanged = Compare::mod_revision(&self.key, CompareResult::Equal, self.mod_revision);
-        let txn = Txn::new()
+        let mut txn = Txn::new()
             .when(unchanged)
             .then(Put::new(&self.key, &value).lease(lease))
             .or_else(Get::key(&self.key));
+        let label = self
+            .label
+            .as_ref()
+            .filter(|_| self.written_lease != Some(lease));
+        if let Some(label) = label {
+            txn = txn.then(Put::new(keys::session(lease), label).lease(lease));
+        }
         let response = match self.client.txn(txn).await {
+            // A registration needs no permission for session keys.
+            Err(error) if label.is_some() && is_denied(&error) => {
+                self.label = None;
+                return Ok(());
+            }
             Err(error) if error.refusal().is_some_and(|it| it.is_lease_not_found()) => {
                 self.lease_ended();
                 return Ok(());

@@ -59,6 +59,11 @@ impl Baton {
         }
     }
 
+    /// Returns the label for the leases of this handle.
+    pub(crate) fn lease_label(&self) -> Option<String> {
+        self.context().options.label.clone()
+    }
+
     /// Returns a builder with this handle's options and thread, for work with its own session.
     pub(crate) fn sibling(&self, ttl: Option<Duration>) -> BatonBuilder {
         let mut builder = self.context().options.clone();
