@@ -19,6 +19,7 @@ mod platform;
 mod process_set;
 mod progress;
 mod signals;
+mod stderr_tail;
 mod supervise;
 mod supervisor;
 mod target;

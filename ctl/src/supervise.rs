@@ -67,6 +67,8 @@ pub struct Task<'a> {
     pub stdin: Option<OwnedFd>,
     /// Replaces the inherited standard output.
     pub stdout: Option<OwnedFd>,
+    /// Receives the end of a job's standard error.
+    pub stderr_tail: Option<&'a mut String>,
     /// Description of the hold, for messages.
     pub what: String,
     pub kind: HoldKind,
@@ -157,7 +159,10 @@ pub async fn run_until(
                 ),
                 Some(Report::Suspended) => {}
                 Some(Report::Ended { code, stopped_for }) => {
-                    supervisor.wait().await;
+                    let tail = supervisor.wait().await;
+                    if let Some(wanted) = task.stderr_tail {
+                        *wanted = tail;
+                    }
                     return Ok(match reason.or(lost.now()) {
                         None if stopped_for == Some(Cause::TimeLimit) => Exit::Stopped(Some(LossReason::TimeLimit)),
                         reason if stopped_for.is_some() => Exit::Stopped(reason),

@@ -51,6 +51,7 @@ use crate::output::{flush_stderr, print_stderr, queue_stderr};
 use crate::platform::{adopt_orphans, die_with_parent, this_program};
 use crate::process_set::ProcessSet;
 use crate::signals::{Signals, is_termination};
+use crate::stderr_tail::{StderrTail, TAIL_BYTES_MAX};
 
 /// First argument of a supervisor process. Its options and the command follow.
 pub const GUARD: &str = "__guard";
@@ -160,7 +161,7 @@ pub enum Report {
     Started(Pid),
     /// The command was suspended, e.g. by Ctrl-Z.
     Suspended,
-    /// The command exited.
+    /// The command exited. Only the end of a job's standard error follows, without frames.
     Ended {
         /// The exit code, or 128 plus the signal number.
         code: u8,
@@ -395,9 +396,13 @@ impl Supervisor {
         }
     }
 
-    /// Waits for the supervisor to exit.
-    pub async fn wait(mut self) {
+    /// Waits for the supervisor to exit. After [`Report::Ended`], returns the end of a job's standard error.
+    pub async fn wait(mut self) -> String {
         let _ = self.child.wait().await;
+        let (socket, mut tail): (&UnixStream, _) =
+            (self.reports.socket.as_ref(), [0; TAIL_BYTES_MAX]);
+        let len = rustix::io::read(socket, &mut tail[..]).unwrap_or(0);
+        String::from_utf8_lossy(&tail[..len]).into_owned()
     }
 }
 
@@ -516,12 +521,16 @@ async fn supervise_command(
     // Install the handlers first, because the command may be suspended as soon as it starts.
     let signals = Signals::new(true)?;
     let child_changed = unix::signal(SignalKind::child())?;
+    // A command that uses the terminal, or whose processes outlive the supervisor, needs the real standard error.
+    let has_tail = options.kind == HoldKind::Job && !options.foreground && !options.leave;
+    let (tail, stderr) = has_tail.then(StderrTail::start).transpose()?.unzip();
     let child = Command::new(this_program())
         .arg0("batonctl")
         .arg(EXEC)
         .arg(std::process::id().to_string())
         .args(command)
         .stdin(stdin.map_or_else(Stdio::null, Stdio::from))
+        .stderr(stderr.map_or_else(Stdio::inherit, Stdio::from))
         .process_group(Pid::as_raw(shared_group))
         .spawn()?;
     let pid = child
@@ -557,6 +566,9 @@ async fn supervise_command(
     let _ = reports
         .write_all(&Report::Ended { code, stopped_for }.encode())
         .await;
+    if let Some(tail) = tail {
+        let _ = reports.write_all(&tail.end().await).await;
+    }
     Ok(code)
 }
 

@@ -313,6 +313,7 @@ impl Run {
             leave: self.options.leave,
             stdin: None,
             stdout,
+            stderr_tail: None,
             what: format!("the run-once lock {name:?}"),
             kind: HoldKind::Turn,
             requested: Box::pin(std::future::pending()),

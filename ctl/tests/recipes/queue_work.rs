@@ -142,6 +142,17 @@ async fn a_postponed_job_keeps_its_attempt() {
 }
 
 #[tokio::test]
+async fn a_failure_ends_with_the_standard_error_of_the_command() {
+    let server = with_jobs(&["a"]).await;
+    let script = "[ $BATON_JOB_ATTEMPT = 1 ] && echo disk full >&2 && exit 3
+        $BATONCTL queue job q $BATON_JOB_ID -w json";
+    let mut worker = Background::with_script(&server.address, "queue work q --retry-in=0", script);
+    let job: serde_json::Value = serde_json::from_str(&worker.line().await).unwrap();
+    let error = &job["failures"][0]["error"];
+    assert_eq!(error, "the command ended with exit code 3: disk full");
+}
+
+#[tokio::test]
 async fn a_job_shows_its_progress_and_failures() {
     let server = with_jobs(&["a"]).await;
     server.ctl("queue pop q --retry-in=0 -- false").await;

@@ -55,6 +55,7 @@ impl Holding<'_> {
             leave: self.options.leave,
             stdin: None,
             stdout: None,
+            stderr_tail: None,
             what: what.clone(),
             kind: self.words.kind,
             requested: Box::pin(async { request = Some(requested.await) }),

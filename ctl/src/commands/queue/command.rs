@@ -86,6 +86,7 @@ impl JobCommand {
         &self,
         job: &Job,
         stdout: Option<OwnedFd>,
+        stderr_tail: &mut String,
         signals: &mut Signals,
         stop: BoxFuture<'_, ()>,
     ) -> Result<Exit> {
@@ -106,6 +107,7 @@ impl JobCommand {
             leave: self.leave,
             stdin: Some(piped(job.payload().clone())?),
             stdout,
+            stderr_tail: Some(stderr_tail),
             what: format!("job {id}"),
             kind: HoldKind::Job,
             requested: stop,
@@ -172,16 +174,18 @@ fn environment(job: &Job) -> Vec<(&'static str, String)> {
 
 /// Returns the reason for which `exit` counts as a failed attempt. A command that succeeded, or that was stopped for a reason
 /// other than its time limit, has none.
-pub fn failure(job: &Job, exit: Exit) -> Option<String> {
-    match exit {
-        Exit::Completed(0) => None,
-        Exit::Completed(code) => Some(format!("the command ended with exit code {code}")),
-        Exit::Stopped(Some(LossReason::TimeLimit)) => Some(format!(
-            "not done within {}",
-            go::duration(job.time_limit()?)
-        )),
-        Exit::Stopped(_) => None,
-    }
+pub fn failure(job: &Job, exit: Exit, stderr_tail: &str) -> Option<String> {
+    let reason = match exit {
+        Exit::Completed(code @ 1..) => format!("the command ended with exit code {code}"),
+        Exit::Stopped(Some(LossReason::TimeLimit)) => {
+            format!("not done within {}", go::duration(job.time_limit()?))
+        }
+        Exit::Completed(0) | Exit::Stopped(_) => return None,
+    };
+    Some(match stderr_tail {
+        "" => reason,
+        tail => format!("{reason}: {tail}"),
+    })
 }
 
 /// Status text for a job that was acknowledged.

@@ -100,7 +100,9 @@ impl Pop {
             return print(job).await;
         }
         let (id, reporter) = (job.id().to_string(), command.reporter);
-        let exit = match command.run(&job, None, signals, Box::pin(pending())).await {
+        let mut tail = String::new();
+        let running = command.run(&job, None, &mut tail, signals, Box::pin(pending()));
+        let exit = match running.await {
             Ok(Exit::Completed(0)) => return acknowledge(context, job, reporter).await,
             exit => exit,
         };
@@ -111,7 +113,7 @@ impl Pop {
             .filter(|_| signals.last_termination().is_none());
         let is_removed = matches!(exit, Ok(Exit::Stopped(Some(LossReason::Removed))));
         let settling = async {
-            match counted.and_then(|exit| failure(&job, *exit)) {
+            match counted.and_then(|exit| failure(&job, *exit, &tail)) {
                 Some(reason) => job.fail(reason).await.map(|failed| describe(&failed)),
                 None => job.release().await.map(|()| RETURNED),
             }

@@ -206,6 +206,8 @@ struct Handler {
 
 impl Handler {
     async fn handle(&self, job: &ActiveJob) -> Verdict {
+        let mut tail = String::new();
+        let stderr = &mut tail;
         let run = |stdout| async move {
             let grace_ended = Box::pin(async {
                 // The supervisor deals with a lost claim.
@@ -214,7 +216,7 @@ impl Handler {
                 }
             });
             self.command
-                .run(job, stdout, &mut Signals::none(), grace_ended)
+                .run(job, stdout, stderr, &mut Signals::none(), grace_ended)
                 .await
         };
         let ended = match self.saves_output {
@@ -227,7 +229,7 @@ impl Handler {
             (Ok((Exit::Completed(TRY_LATER), _)), Some(delay)) => Verdict::Postpone(delay),
             // A service manager may signal the commands together with the worker.
             (Ok((Exit::Completed(_), _)), _) if self.terminations.has_begun() => Verdict::Release,
-            (Ok((exit, _)), _) => failure(job, exit).map_or(Verdict::Release, Verdict::Fail),
+            (Ok((exit, _)), _) => failure(job, exit, &tail).map_or(Verdict::Release, Verdict::Fail),
             (Err(failure), _) => {
                 queue_stderr(format_args!("batonctl: job {}: {}", job.id(), failure.text));
                 sleep(RETRY_PAUSE).await;

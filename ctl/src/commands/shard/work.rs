@@ -167,6 +167,7 @@ impl ShardCommand {
             leave: false,
             stdin: None,
             stdout: None,
+            stderr_tail: None,
             what: what.clone(),
             kind: HoldKind::Shard,
             requested: Box::pin(self.terminations.reach(2)),
