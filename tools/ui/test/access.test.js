@@ -1,4 +1,4 @@
-// Signing in, and what a user with a narrow role sees.
+// Signing in and out, and what a user with a narrow role sees.
 
 import assert from "node:assert/strict"
 import { after, test } from "node:test"
@@ -9,7 +9,7 @@ const browser = await launch()
 after(() => browser.close())
 const cluster = await Cluster.start({ after }, { auth: true })
 await cluster.addUser("reader")
-await cluster.call("/v3/auth/role/grant", { name: "reader", perm: { key: btoa("team/"), range_end: btoa("team0") } })
+await cluster.grant("reader", "READ", "team/")
 const ui = await Ui.open({ after }, browser, cluster, "locks")
 
 test("a wrong password is rejected, and the right one leads to the requested page", async () => {
@@ -29,13 +29,6 @@ test("a user sees only readable locks, and the deadlocks among them", async () =
     await ui.hasRows("Locks", ["Name"], ["team/a", "team/b", "team/nested Deadlock"])
 })
 
-test("an action without permission fails with an explanation", async () => {
-    await ui.go("lock/team/a")
-    await ui.click("Force release…")
-    await ui.click("Force release", ui.page.getByRole("dialog"))
-    await ui.shows("Permission denied: the roles of reader do not allow this action.")
-})
-
 test("a page without permission says so", async () => {
     await ui.go("queue/mail")
     await ui.shows("The roles of reader do not allow reading this.")
@@ -51,4 +44,94 @@ test("a user sees only readable keys and its own roles", async () => {
 test("a deleted user has to sign in again", async () => {
     await cluster.call("/v3/auth/user/delete", { name: "reader" })
     await ui.shows("Sign in to Baton")
+})
+
+test("a user who signs in after another's token has expired starts afresh", async () => {
+    await ui.signIn("root")
+    await ui.shows("Overview Thresholds")
+})
+
+test("a page offers exactly the actions that the roles allow, and follows a change of the roles", async () => {
+    const name = "operator"
+    await cluster.addUser(name)
+    for (const prefix of ["ops/", "baton.recipes/"]) await cluster.grant(name, "READ", prefix)
+    const { session, acquire } = await cluster.session("client")
+    await acquire({ lock: "ops/lock" })
+    await acquire({ semaphore: "pool", limit: 1 })
+    await acquire({ service: "ops/api", instance: { address: "a:1" } })
+    await cluster.put("ops/key")
+    await cluster.push("jobs", 1, () => ({ delay_ms: "3600000" }))
+    await cluster.call("/v1/schedule/set", { schedule: { queue: "yearly", name: "audit", cron: "@yearly" } })
+    await cluster.call("/v1/shards/set", { group: "shards", config: { count: 1 } })
+    await cluster.call("/v1/barrier/close", { barrier: "ops/gate" })
+    /** @type {[route: string, loaded: string, actions: string[]][]} */
+    const pages = [
+        ["lock/ops/lock", "does not record", ["Ask to release…", "Force release…"]],
+        ["semaphore/pool", "Renewing", ["Set limit…", "Ask to release…", "Force release…"]],
+        ["service/ops/api", "a:1", ["Drain…", "End session…"]],
+        [`lease/${BigInt(session).toString(16)}`, "Holds and waits", ["End session…"]],
+        ["queue/jobs", "Attempts Due", ["Pause…", "Purge…", "Run now", "Cancel…", "Edit…"]],
+        ["schedule/audit?queue=yearly", "Next run", ["Run now…", "Pause", "Delete…"]],
+        ["shard-group/shards", "Configuration", ["Resize…", "Delete…"]],
+        ["barrier/ops/gate", "is closed", ["Open…"]],
+        ["keys/ops/key", "Mod revision", ["Edit", "Delete…"]],
+        ["cluster", "Serves this page", []],
+    ]
+    await ui.signOut()
+    await ui.signIn(name)
+    await ui.shows("Sign out")
+    for (const mayWrite of [false, true]) {
+        for (const [route, loaded, actions] of pages) {
+            await ui.go(route)
+            await ui.shows(loaded)
+            await ui.hasActions(mayWrite ? actions : [])
+        }
+        for (const prefix of ["ops/", "baton.recipes/"]) await cluster.grant(name, "READWRITE", prefix)
+    }
+})
+
+test("a draft survives the loss of the token", async () => {
+    await ui.go("keys/ops/draft")
+    await ui.click("Create…")
+    await ui.editor.fill("half a thought")
+    await cluster.call("/v1/auth/revoke", { token: await ui.token() })
+    await ui.shows("Your sign-in has expired")
+    await ui.signIn("operator")
+    await ui.confirm("Write")
+    assert.equal(await cluster.get("ops/draft"), "half a thought")
+})
+
+test("the input of a dialog survives the loss of the token", async () => {
+    await ui.go("queue/jobs")
+    await ui.click("Edit…")
+    await ui.dialog.getByLabel("Attempts").fill("7")
+    await cluster.call("/v1/auth/revoke", { token: await ui.token() })
+    await ui.shows("Your sign-in has expired")
+    await ui.signIn("operator")
+    await ui.submit()
+    await ui.shows("Policy Edit… Attempts 7")
+})
+
+test("signing out revokes the token", async () => {
+    const token = await ui.token()
+    assert.ok(await cluster.accepts(token))
+    await ui.signOut()
+    assert.ok(!(await cluster.accepts(token)))
+})
+
+test("the next user sees no search, draft or notice of the previous one", async () => {
+    await cluster.put("secret/plan")
+    await ui.signIn("root")
+    await ui.shows("Sign out")
+    await ui.go("keys/ops/key?q=secret")
+    await ui.shows("1 key secret/plan")
+    await ui.click("Edit")
+    await ui.editor.fill("secret draft")
+    await ui.click("Sign out", ui.page.getByRole("complementary"))
+    await ui.shows("Your drafts are discarded: ops/key")
+    await ui.submit()
+    await ui.signIn("operator")
+    await ui.shows("Overview Thresholds")
+    await ui.go("keys/ops/key?q=secret")
+    await ui.shows(/0 keys ops\/key Size .* Show history$/)
 })

@@ -26,6 +26,9 @@ export class Ui {
         this.page = page
         this.origin = origin
         this.main = page.getByRole("main")
+        this.dialog = page.getByRole("dialog")
+        /** The text area of the key editor. */
+        this.editor = this.main.getByRole("textbox", { name: "Value" })
     }
 
     /**
@@ -35,7 +38,7 @@ export class Ui {
      * @param {string} [route]
      */
     static async open(test, browser, { url }, route = "") {
-        const page = await browser.newPage({ viewport: { width: 1280, height: 800 } })
+        const page = await browser.newPage({ viewport: { width: 1280, height: 800 }, ignoreHTTPSErrors: true })
         page.setDefaultTimeout(TIMEOUT_MS)
         /** @type {string[]} */
         const errors = []
@@ -72,6 +75,27 @@ export class Ui {
         await this.page.keyboard.press("Enter")
     }
 
+    /** Signs out, and waits for the sign-in form of the reloaded page. */
+    async signOut() {
+        await this.click("Sign out", this.page.getByRole("complementary"))
+        await this.page.getByLabel("User name").waitFor()
+    }
+
+    /** Returns the auth token of the tab. */
+    async token() {
+        return (await this.page.evaluate(() => sessionStorage.getItem("token"))) ?? ""
+    }
+
+    /**
+     * Waits until the page offers exactly these actions. Buttons that change nothing do not count.
+     * @param {string[]} expected
+     */
+    async hasActions(expected) {
+        await this.#rendered()
+        const actions = this.main.locator("button:not(.link, .more, form button)")
+        await eventually(async () => assert.deepEqual(await actions.allInnerTexts(), expected))
+    }
+
     /** @param {string | RegExp} text */
     async shows(text) {
         const pattern = typeof text === "string" ? new RegExp(text.replace(/[^\w ]/g, "\\$&")) : text
@@ -102,12 +126,19 @@ export class Ui {
      * @param {string} name
      * @param {{ within?: Locator, fields?: Record<string, string> }} [options]
      */
-    async confirm(name, { within, fields = {} } = {}) {
+    async confirm(name, { within, fields } = {}) {
         await this.click(`${name}…`, within)
-        const dialog = this.page.getByRole("dialog")
-        for (const [label, value] of Object.entries(fields)) await dialog.getByLabel(label).fill(value)
-        await dialog.getByRole("button").last().click()
-        await eventually(async () => assert.deepEqual(await dialog.allInnerTexts(), []))
+        await this.submit(fields)
+        await eventually(async () => assert.deepEqual(await this.dialog.allInnerTexts(), []))
+    }
+
+    /**
+     * Fills in the open dialog and submits it.
+     * @param {Record<string, string>} [fields]
+     */
+    async submit(fields = {}) {
+        for (const [label, value] of Object.entries(fields)) await this.dialog.getByLabel(label, { exact: true }).fill(value)
+        await this.dialog.getByRole("button").last().click()
     }
 
     /**
@@ -140,6 +171,6 @@ export class Ui {
 
 /** @param {import("playwright-core").Route} route */
 function serveSource(route) {
-    const file = new URL(route.request().url()).pathname.slice("/ui/".length)
+    const file = new URL(route.request().url()).pathname.replace(/^.*?\/ui\//, "")
     return route.fulfill({ path: fileURLToPath(new URL(file, SOURCE)) })
 }

@@ -94,7 +94,7 @@ export class Cluster {
     }
 
     /**
-     * Makes a call of the control API, which docs/dev-cluster.md describes.
+     * Makes a call of the control API, which docs/testing.md describes.
      * @param {string} call
      * @param {{ members?: string[] }} [fields]
      */
@@ -129,6 +129,25 @@ export class Cluster {
         await this.call("/v3/auth/user/add", { name, password: PASSWORD })
         await this.call("/v3/auth/role/add", { name })
         await this.call("/v3/auth/user/grant", { user: name, role: name })
+    }
+
+    /**
+     * Grants a role access to the keys under a prefix.
+     * @param {string} name
+     * @param {pb.etcd.Permission.Type} permType
+     * @param {string} prefix Ends with "/".
+     */
+    grant(name, permType, prefix) {
+        const perm = { permType, key: btoa(prefix), range_end: btoa(`${prefix.slice(0, -1)}0`) }
+        return this.call("/v3/auth/role/grant", { name, perm })
+    }
+
+    /**
+     * Whether the cluster accepts an auth token.
+     * @param {string} token
+     */
+    async accepts(token) {
+        return (await fetch(`${this.url}/v1/lock/list`, { method: "POST", headers: { Authorization: token }, body: "{}" })).ok
     }
 
     /**
@@ -202,6 +221,14 @@ export class Cluster {
      */
     put(key, value = "", lease = undefined) {
         return this.call("/v3/kv/put", { key: btoa(key), value: btoa(value), lease })
+    }
+
+    /**
+     * Returns a key's value as a byte string.
+     * @param {string} key
+     */
+    async get(key) {
+        return atob((await this.call("/v3/kv/range", { key: btoa(key) })).kvs?.[0]?.value ?? "")
     }
 
     /**

@@ -37,7 +37,7 @@ for (const auth of [false, true]) {
         await causeTrouble(cluster)
         const ui = await Ui.open(t, browser, cluster)
         if (auth) await ui.signIn("root")
-        await ui.confirm("Thresholds", { fields: { "Long hold": "1", Backlog: "1" } })
+        await ui.confirm("Thresholds", { fields: { "Long hold": "1s", Backlog: "1s" } })
 
         await t.test("the UI, batonctl and the metrics agree on the count of every job state", async () => {
             await ui.go("queues")

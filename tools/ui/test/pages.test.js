@@ -126,7 +126,7 @@ test("a lock's page shows its write guards and its history", async () => {
     await ui.hasRows("Write guards", ["Prefix"], ["accounts/"])
     for (const label of ["first", "second"]) await (await cluster.session(label)).acquire({ lock: "audited" })
     await ui.confirm("Force release")
-    await ui.hasRows("History", ["Holder", "End"], ["second | Active", "first | Released"])
+    await ui.hasRows("History", ["Holder", "End"], ["second | Active", "first | Released by force"])
 })
 
 test("a semaphore's page shows its permits and changes its limit", async () => {
@@ -426,7 +426,7 @@ test("a key can be found, edited and deleted, and has a history", async () => {
     await ui.page.getByRole("searchbox").fill("COLOUR")
     await ui.main.getByRole("link", { name: "config/app/colour?" }).click()
     await ui.click("Edit")
-    await ui.main.getByRole("textbox", { name: "Value" }).fill("grün")
+    await ui.editor.fill("grün")
     await ui.confirm("Write")
     await ui.shows("Version 2")
     await ui.confirm("Delete")

@@ -41,13 +41,14 @@ macro_rules! files {
     };
 }
 
-static FILES: [File; 43] = files![
+static FILES: [File; 45] = files![
     "core/actions.js",
     "core/api.js",
     "core/bytes.js",
     "core/chart.js",
     "core/content.js",
     "core/dom.js",
+    "core/drafts.js",
     "core/format.js",
     "core/permissions.js",
     "core/poll.js",
@@ -66,6 +67,7 @@ static FILES: [File; 43] = files![
     "views/hold-history.js",
     "views/job.js",
     "views/jobs.js",
+    "views/key-editor.js",
     "views/key-history.js",
     "views/key-search.js",
     "views/key-tree.js",

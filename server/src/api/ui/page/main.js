@@ -1,12 +1,12 @@
 // The entry point: routes, navigation, and the state of the connection.
 
 import { noticeView } from "./core/actions.js"
-import { authEvents, call, signOut, user } from "./core/api.js"
+import { user } from "./core/api.js"
 import { escapeBytes, escapeText } from "./core/bytes.js"
 import { h, render } from "./core/dom.js"
 import { capitalize, clockTime, count, number } from "./core/format.js"
-import { permissions } from "./core/permissions.js"
-import { poll, redraw, reset, staleness, start } from "./core/poll.js"
+import { permissions, pollPermissions } from "./core/permissions.js"
+import { redraw, staleness, start } from "./core/poll.js"
 import { route, url } from "./core/route.js"
 import { badge, callout, commaList, empty, pageLink } from "./core/widgets.js"
 import { barrierPage, barriersPage } from "./views/barriers.js"
@@ -25,7 +25,7 @@ import { schedulePage, schedulesPage } from "./views/schedules.js"
 import { servicePage, servicesPage } from "./views/services.js"
 import { sessionPage, sessionsPage } from "./views/sessions.js"
 import { shardGroupPage, shardGroupsPage } from "./views/shards.js"
-import { signInForm } from "./views/sign-in.js"
+import { signInPage, signOutButton } from "./views/sign-in.js"
 import { usersPage } from "./views/users.js"
 import { waitsPage } from "./views/waits.js"
 
@@ -64,23 +64,8 @@ const TABS = [
     { title: "Users", pages: { users: usersPage } },
 ]
 
-let needsSignIn = false
-
-/** @param {boolean} value */
-function setNeedsSignIn(value) {
-    if (value) signOut()
-    needsSignIn = value
-    reset()
-}
-
 function app() {
-    if (needsSignIn) {
-        document.title = "Sign in · Baton"
-        // Authentication may be disabled again, for example because the cluster was reset.
-        const { value } = poll("auth status", () => call("/v3/auth/status", {}), { seconds: 5 })
-        if (value && !value.enabled) setNeedsSignIn(false)
-        return signInForm(() => setNeedsSignIn(false))
-    }
+    pollPermissions()
     if ([permissions(), overview()].every(result => !result.value && !result.error))
         return h("p", { class: "loading" }, "Connecting…")
     const { page, bytes, name } = route()
@@ -166,13 +151,7 @@ function sidebar(current, outage) {
             "footer",
             null,
             h("span", { class: outage ? "connection bad" : "connection good" }, outage ?? "Live"),
-            user.name &&
-                h(
-                    "span",
-                    null,
-                    `${escapeText(user.name)} · `,
-                    h("button", { class: "link", onclick: () => setNeedsSignIn(true) }, "Sign out"),
-                ),
+            user.name && h("span", null, `${escapeText(user.name)} · `, signOutButton()),
         ),
     )
 }
@@ -183,12 +162,10 @@ function skipToContent(event) {
     document.querySelector("main")?.focus({ preventScroll: true })
 }
 
-authEvents.addEventListener("unauthenticated", () => needsSignIn || setNeedsSignIn(true))
-
 addEventListener("hashchange", ({ oldURL, newURL }) => {
     redraw()
     // A dialog acts on the page that opened it.
-    document.querySelector("dialog")?.close()
+    document.querySelector("dialog")?.remove()
     if (oldURL.split("?")[0] === newURL.split("?")[0]) return
     if (route().page !== "keys" || !oldURL.includes("#/keys")) {
         scrollTo(0, 0)
@@ -206,4 +183,4 @@ addEventListener("keydown", event => {
 
 const root = document.createElement("div")
 document.body.replaceChildren(root)
-start(() => render(root, app()))
+start(() => render(root, signInPage() ?? app()))

@@ -5,6 +5,7 @@
 /** The URL of the member, which has a path if a reverse proxy serves it under a prefix. */
 const BASE_URL = new URL("..", location.href).href.slice(0, -1)
 const TIMEOUT_MS = 60_000
+const SIGN_OUT_TIMEOUT_MS = 10_000
 /** A gRPC status code. */
 const OUT_OF_RANGE = 11
 /** Error reasons that say nothing about the request: the member is unreachable, overloaded or without quorum. */
@@ -13,7 +14,7 @@ const TRANSIENT = new Set(["UNREACHABLE", "UNAVAILABLE", "OUTCOME_UNKNOWN", "OVE
 /** Options for a write whose duration grows with the amount of data, such as a purge. */
 export const BULK = { timeoutMs: 300_000 }
 
-/** The signed-in user, known only to this tab. */
+/** The signed-in user, known only to this tab. The name outlasts an expired token. */
 export const user = {
     get name() {
         return sessionStorage.getItem("name")
@@ -65,13 +66,18 @@ const headersFor = origin => ({ ...(user.token && { Authorization: user.token })
  * @template {Path} P
  * @param {P} path
  * @param {pb.Routes[P]["request"]} request
- * @param {{ origin?: string, timeoutMs?: number, local?: boolean }} [options] `origin` selects another member. `local` marks a
- *     call that a member serves without a leader; other calls then fail at once instead of timing out.
+ * @param {{ origin?: string, timeoutMs?: number, local?: boolean, id?: string }} [options] `origin` selects another member. `local`
+ *     marks a call that a member serves without a leader; other calls then fail at once instead of timing out. Calls with the same
+ *     `id` take effect once.
  * @returns {Promise<pb.Routes[P]["response"]>}
  */
-export async function call(path, request, { origin = "", timeoutMs = TIMEOUT_MS, local = false } = {}) {
+export async function call(path, request, { origin = "", timeoutMs = TIMEOUT_MS, local = false, id } = {}) {
     const { token } = user
-    const headers = { ...headersFor(origin), ...(!local && { "Grpc-Metadata-Hasleader": "true" }) }
+    const headers = {
+        ...headersFor(origin),
+        ...(!local && { "Grpc-Metadata-Hasleader": "true" }),
+        ...(id && { "Baton-Request-Id": id }),
+    }
     let response, body
     try {
         const signal = AbortSignal.timeout(timeoutMs)
@@ -136,6 +142,12 @@ export async function signIn(name, password) {
     sessionStorage.setItem("token", token)
 }
 
-export function signOut() {
+/** Forgets the user and revokes the token. Returns whether the token has become invalid. */
+export async function signOut() {
+    const revoking = call("/v1/auth/revoke", { token: user.token ?? "" }, { timeoutMs: SIGN_OUT_TIMEOUT_MS })
     sessionStorage.clear()
+    return revoking.then(
+        ({ revoked = false }) => revoked,
+        error => toApiError(error).reason === "UNAUTHENTICATED",
+    )
 }

@@ -3,6 +3,9 @@
 const PRINTABLE_ASCII = /^[\x20-\x7e]*$/
 /** Control characters, and characters that change the direction of the following text. */
 const INVISIBLE = /[\p{Cc}\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ufeff]/gu
+const UNESCAPED = new Map(Object.entries({ "\\\\": "\\", "\\r": "\r", "\\n": "\n", "\\t": "\t" }))
+
+export const ESCAPES_HINT = "\\xff for a byte, \\r for a carriage return and \\\\ for a backslash"
 
 /**
  * Decodes UTF-8. Returns undefined if the bytes are not valid UTF-8.
@@ -36,8 +39,40 @@ export const escapeText = (text = "") => text.replace(INVISIBLE, character => `\
  */
 export function escapeBytes(bytes) {
     const text = decode(bytes)
-    return text === undefined ? bytes.replace(/[^\x20-\x7e]/g, byte => `\\x${hexOf(byte)}`) : escapeText(text)
+    return text === undefined ? bytes.replace(/[^\x20-\x7e]|\\/g, escapeByte) : escapeText(text)
 }
+
+/**
+ * Returns a value as text, unless it is binary or has control characters that a text area would hide or change.
+ * @param {string} bytes
+ */
+export function plainText(bytes) {
+    const text = decode(bytes)
+    return text === undefined || /(?![\t\n])\p{Cc}/u.test(text) ? undefined : text
+}
+
+/**
+ * Formats any value as text that `unescapeValue` turns into the same bytes. Keeps tabs and line feeds.
+ * @param {string} bytes
+ */
+export function escapeValue(bytes) {
+    const escaped = decode(bytes)?.replace(/(?![\t\n])[\p{Cc}\\]/gu, character => [...encode(character)].map(escapeByte).join(""))
+    return escaped ?? bytes.replace(/[^\t\n\x20-\x7e]|\\/g, escapeByte)
+}
+
+/**
+ * Reverses `escapeValue`. Throws at an unknown escape.
+ * @param {string} text
+ */
+export const unescapeValue = text =>
+    encode(text).replace(/\\(?:x([0-9a-fA-F]{2})|.?)/g, (escape, digits) => {
+        const byte = digits ? String.fromCharCode(parseInt(digits, 16)) : UNESCAPED.get(escape)
+        if (byte === undefined) throw new Error(`${escapeBytes(escape)} is not a valid escape: use ${ESCAPES_HINT}`)
+        return byte
+    })
+
+/** @param {string} byte */
+const escapeByte = byte => (byte === "\\" ? "\\\\" : byte === "\r" ? "\\r" : `\\x${hexOf(byte)}`)
 
 /** @param {string} byte */
 const hexOf = byte => byte.charCodeAt(0).toString(16).padStart(2, "0")

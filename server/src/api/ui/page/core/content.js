@@ -1,6 +1,6 @@
 // Display of a job's payload or a key's value.
 
-import { decode, escapeBytes } from "./bytes.js"
+import { ESCAPES_HINT, escapeValue, plainText } from "./bytes.js"
 import { h } from "./dom.js"
 import { size } from "./format.js"
 import { redraw } from "./poll.js"
@@ -46,15 +46,15 @@ function isJson(text) {
  * @param {(text: string) => string} [format]
  */
 export function contentView(label, bytes, format = text => text) {
-    const text = decode(bytes)
-    const shown = text === undefined ? escapeBytes(bytes) : format(text)
+    const text = plainText(bytes)
+    const shown = text === undefined ? escapeValue(bytes) : format(text)
     const isTruncated = shown.length > PREVIEW_LENGTH && expandedUrl !== location.hash
     const expand = () => {
         expandedUrl = location.hash
         redraw()
     }
     return [
-        text === undefined && h("p", { class: "muted" }, "Binary data. Bytes other than printable ASCII are escaped."),
+        text === undefined && h("p", { class: "muted" }, `Shown with escapes: ${ESCAPES_HINT}.`),
         h("pre", { tabindex: 0, "aria-label": label }, isTruncated ? shown.slice(0, PREVIEW_LENGTH) : shown || muted("(empty)")),
         isTruncated && h("button", { class: "more", onclick: expand }, `Show all ${size(bytes.length)}`),
     ]

@@ -113,8 +113,10 @@ function patch(element, child) {
         const value = child.attributes[name]
         if (name === "key" || (before[name] === value && name !== "checked")) continue
         if (name.startsWith("on")) Reflect.set(element, name, value || null)
-        else if (PROPERTIES.has(name)) Reflect.set(element, name, value ?? "")
-        else if (value === undefined || value === null || value === false) element.removeAttribute(name)
+        else if (PROPERTIES.has(name)) {
+            // Assigning the same text would interrupt an input method.
+            if (Reflect.get(element, name) !== value) Reflect.set(element, name, value ?? "")
+        } else if (value === undefined || value === null || value === false) element.removeAttribute(name)
         else element.setAttribute(name, value === true ? "" : String(value))
     }
     rendered.set(element, child)

@@ -5,6 +5,9 @@
 const NUMBER = new Intl.NumberFormat("en")
 const DATE_TIME = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "long" })
 const TIME = new Intl.DateTimeFormat(undefined, { timeStyle: "medium", hourCycle: "h23" })
+/** Milliseconds by unit, longest first. */
+const UNITS = { d: 86_400_000, h: 3_600_000, min: 60_000, s: 1000, ms: 1 }
+const DURATION_TERM = /(\d+(?:\.\d+)?)(?:(d)(?:ays?)?|(h)(?:ours?)?|(ms)|(m)(?:in(?:utes?)?)?|(s)(?:ec(?:onds?)?)?)/gy
 
 /** @param {Integer} value */
 export const int = value => Number(value ?? 0)
@@ -45,9 +48,26 @@ export function duration(milliseconds) {
  * @param {Integer} milliseconds
  */
 export function exactDuration(milliseconds) {
-    const units = Object.entries({ h: 3_600_000, min: 60_000, s: 1000 })
+    const units = Object.entries(UNITS)
     const [unit, length] = units.find(([, length]) => int(milliseconds) >= length && int(milliseconds) % length === 0) ?? ["ms", 1]
     return `${number(int(milliseconds) / length)}\u00a0${unit}`
+}
+
+/**
+ * Parses the result of `exactDuration`, or a duration such as "1h30m", into milliseconds. Only 0 needs no unit.
+ * @param {string} text
+ */
+export function parseDuration(text) {
+    const compact = text.toLowerCase().replace(/(?<=\d),(?=\d{3}\D)|(?<!\d)\s+|\s+(?![\d\s])/g, "")
+    if (compact === "0") return 0
+    const terms = [...compact.matchAll(DURATION_TERM)]
+    if (terms.length === 0 || terms.map(([term]) => term).join("") !== compact) return undefined
+    const lengths = terms.map(([, value, ...units]) => {
+        const unit = /** @type {keyof typeof UNITS | "m"} */ (units.find(Boolean))
+        return int(value) * UNITS[unit === "m" ? "min" : unit]
+    })
+    const total = Math.round(lengths.reduce((sum, length) => sum + length))
+    return Number.isSafeInteger(total) ? total : undefined
 }
 
 /** @param {number} unixMs */

@@ -1,54 +1,60 @@
-// The signed-in user's permissions. The server enforces them; the UI uses them to hide actions and to limit key ranges.
+// What the signed-in user may do. The server decides; a view only names what each action changes.
 
-import { call, user } from "./api.js"
-import { poll } from "./poll.js"
+import { call } from "./api.js"
+import { poll, redraw } from "./poll.js"
 
 /**
  * @typedef {{ key: string, end: string }} Range An `end` of "\0" means no upper bound.
- * @typedef {{ authEnabled: boolean, isRoot: boolean, ranges: (Range & { read: boolean, write: boolean })[] }} Permissions
+ * @typedef {{ isRoot: boolean, readable: Range[], changeable: Set<string> }} Permissions `changeable` has targets as JSON.
  */
 
 const POLL_SECONDS = 15
-const ALL_KEYS = [{ key: "\0", end: "\0", read: true, write: true }]
+/** The limit of one call. */
+const TARGETS_MAX = 1000
 
-/** @returns {Promise<Permissions>} */
-async function fetchPermissions() {
-    const { enabled } = await call("/v3/auth/status", {})
-    if (!enabled) return { authEnabled: false, isRoot: true, ranges: ALL_KEYS }
-    const { roles = [] } = await call("/v3/auth/user/get", { name: user.name ?? "" })
-    if (roles.includes("root")) return { authEnabled: true, isRoot: true, ranges: ALL_KEYS }
-    const responses = await Promise.all(roles.map(role => call("/v3/auth/role/get", { role })))
-    const ranges = responses
-        .flatMap(response => response.perm ?? [])
-        .map(({ permType = "READ", key = "", range_end = "" }) => ({
-            key: atob(key) || "\0",
-            end: atob(range_end) || `${atob(key)}\0`,
-            read: permType !== "WRITE",
-            write: permType !== "READ",
-        }))
-    return { authEnabled: true, isRoot: false, ranges }
-}
+/** The target of the actions that need the root role. */
+export const CLUSTER = /** @type {pb.PermissionTarget} */ ({ resource: { kind: "CLUSTER" } })
 
-export const permissions = () => poll("permissions", fetchPermissions, { seconds: POLL_SECONDS, optional: true })
-
-/** Whether the user has the root role, or authentication is disabled. */
-export const isRoot = () => permissions().value?.isRoot ?? false
-
-/** @param {string} key */
-export const mayWrite = key =>
-    permissions().value?.ranges.some(range => range.write && key >= range.key && (range.end === "\0" || key < range.end))
+/** @type {Set<string>} The targets of this render. */
+let wanted = new Set()
+/** @type {Set<string>} The targets of the previous render, which are being polled. */
+let polled = new Set()
+/** @type {import("./poll.js").Result<Permissions>} */
+let current = {}
 
 /**
- * Returns the readable keys as sorted, disjoint ranges.
- * @param {Permissions} permissions
+ * @param {string[]} targets
+ * @returns {Promise<Permissions>}
  */
-export function readableRanges({ ranges }) {
-    /** @type {Range[]} */
-    const merged = []
-    for (const { key, end } of ranges.filter(range => range.read).sort((a, b) => (a.key < b.key ? -1 : 1))) {
-        const last = merged.at(-1)
-        if (!last || (last.end !== "\0" && key > last.end)) merged.push({ key, end })
-        else if (last.end !== "\0" && (end === "\0" || end > last.end)) last.end = end
+async function fetchPermissions(targets) {
+    const request = { targets: targets.map(target => JSON.parse(target)) }
+    const { root = false, readable = [], may_change = [] } = await call("/v1/auth/permissions", request, { local: true })
+    return {
+        isRoot: root,
+        readable: readable.map(({ key = "", range_end = "" }) => ({ key: atob(key), end: atob(range_end) })),
+        changeable: new Set(targets.filter((_, index) => may_change[index])),
     }
-    return merged
+}
+
+/** Asks for all of a page's targets in one call. Call it at the start of each render. */
+export function pollPermissions() {
+    polled = wanted
+    wanted = new Set()
+    const targets = [...polled].slice(0, TARGETS_MAX).sort()
+    const options = { seconds: POLL_SECONDS, optional: true, version: targets.join() }
+    current = poll("permissions", () => fetchPermissions(targets), options)
+}
+
+export const permissions = () => current
+
+/**
+ * Whether the user may change all targets. False until the server has responded.
+ * @param {pb.PermissionTarget[]} targets
+ */
+export function mayChange(targets) {
+    if (current.value?.isRoot) return true
+    const names = targets.map(target => JSON.stringify(target))
+    for (const name of names) wanted.add(name)
+    if (names.some(name => !polled.has(name))) redraw()
+    return names.every(name => current.value?.changeable.has(name))
 }

@@ -20,7 +20,22 @@ import { call, toApiError } from "./api.js"
  * @property {boolean} [optional] Whether a failure leaves the page as a whole up to date.
  */
 
-/** @typedef {Result<unknown> & Options & { dueAt: number, updatedAt?: number, startedAt?: number, isUsed?: boolean }} Entry */
+/**
+ * @template T
+ * @typedef {(progress: (partial?: T) => boolean) => Promise<T>} Fetch A long fetch passes `progress` what to show until the first
+ *     result, and gives up when it returns false.
+ */
+
+/**
+ * @typedef {object} State
+ * @property {number} dueAt
+ * @property {number} [updatedAt]
+ * @property {number} [startedAt]
+ * @property {boolean} [isUsed]
+ * @property {boolean} [isOutdated] Whether the result may predate the last `refresh`.
+ */
+
+/** @typedef {Result<unknown> & Options & State} Entry */
 
 const INTERVAL_SECONDS = 2
 const INTERVAL_MAX_SECONDS = 15
@@ -38,6 +53,7 @@ let renderPage = () => {}
 /** @type {number | undefined} */
 let timer
 let renderedAt = 0
+let refreshedAt = 0
 
 /**
  * Starts the render loop.
@@ -69,7 +85,7 @@ function renderNow() {
  * Returns the latest result of `fetch`, and calls it again if it is due.
  * @template T
  * @param {string} name Identifies the data.
- * @param {() => Promise<T>} fetch
+ * @param {Fetch<T>} fetch
  * @param {Options} [options]
  * @returns {Result<T>}
  */
@@ -78,7 +94,12 @@ export function poll(name, fetch, { seconds = INTERVAL_SECONDS, maxSeconds = INT
     entries.set(name, entry)
     if (entry.version !== version) entry.dueAt = 0
     Object.assign(entry, { isUsed: true, version, optional })
-    if (!entry.startedAt && Date.now() >= entry.dueAt) void load(entry, fetch, 1000 * seconds, 1000 * maxSeconds)
+    /** @param {T} [partial] */
+    function progress(partial) {
+        if (!entry.updatedAt) entry.value = partial
+        return entries.get(name) === entry
+    }
+    if (!entry.startedAt && Date.now() >= entry.dueAt) void load(entry, () => fetch(progress), 1000 * seconds, 1000 * maxSeconds)
     return /** @type {Result<T>} */ (entry)
 }
 
@@ -100,6 +121,7 @@ async function load(entry, fetch, intervalMs, maxIntervalMs) {
         if (!entry.error.isTransient) entry.value = undefined
     }
     // A refresh during the fetch has set `dueAt` to 0.
+    entry.isOutdated &&= entry.dueAt === 0
     Object.assign(entry, { startedAt: undefined, dueAt: Math.min(entry.dueAt, Date.now() + pause) })
     redraw()
 }
@@ -118,9 +140,14 @@ export function query(path, request, options = {}) {
 
 /** Fetches all data again, for example after a write. */
 export function refresh() {
-    for (const entry of entries.values()) entry.dueAt = 0
+    for (const entry of entries.values()) Object.assign(entry, { dueAt: 0, isOutdated: true })
+    refreshedAt = Date.now()
     redraw()
 }
+
+/** Whether the page still shows data from before the last `refresh`. A slow member does not prolong this. */
+export const isRefreshing = () =>
+    Date.now() - refreshedAt < SLOW_MS && [...entries.values()].some(entry => entry.isOutdated && !entry.optional)
 
 /** Drops all data, for example because the user has changed. */
 export function reset() {

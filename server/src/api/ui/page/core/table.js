@@ -30,9 +30,10 @@ export function table(label, rows, key, columns) {
         h(
             "tr",
             { key: key(row) },
-            shown.map(({ cell, class: kind }) =>
-                h(kind === "name" ? "th" : "td", { class: kind, scope: kind === "name" && "row" }, cell(row, index)),
-            ),
+            shown.map(({ title, cell, class: kind }) => {
+                const attributes = { class: kind, scope: kind === "name" && "row", "data-title": typeof title === "string" && title }
+                return h(kind === "name" ? "th" : "td", attributes, cell(row, index))
+            }),
         ),
     )
     const content = h("table", { "aria-label": label }, h("thead", null, h("tr", null, head)), h("tbody", null, body))
@@ -53,12 +54,17 @@ const previousPages = new Map()
 /**
  * Links to the neighbouring pages of a list that the server paginates. The cursor is the `after` parameter of the URL.
  * @param {string | undefined} next
+ * @param {boolean} isEmpty If the last page has lost all its rows, the list turns back.
  */
-export function pager(next) {
+export function pager(next, isEmpty) {
     const { after } = route().parameters
     if (!after && !next) return undefined
     const current = urlWith({ after })
     const previous = previousPages.get(current)
+    if (isEmpty && !next) {
+        history.replaceState(null, "", previous ?? urlWith({}))
+        redraw()
+    }
     const remember = () => void previousPages.set(urlWith({ after: next }), current)
     /** @type {(label: string, href: string | false | undefined, onclick?: () => void) => Child} */
     const link = (label, href, onclick) =>

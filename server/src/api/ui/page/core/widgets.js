@@ -177,7 +177,7 @@ export function searchBox(label) {
  */
 export function queryList(path, request) {
     const { q: filter, after } = route().parameters
-    return query(path, { filter, after, most: PAGE_SIZE, ...request }, { name: path })
+    return query(path, { filter, after, most: PAGE_SIZE, ...request }, { name: `${path} ${after}` })
 }
 
 /**

@@ -29,7 +29,7 @@ export function barriersPage() {
         barriers.length > 0
             ? doubleBarrierTable(barriers)
             : emptyList("double barriers", "A double barrier is listed while it has a participant."),
-        pager(next),
+        pager(next, barriers.length === 0),
     ])
     return [
         pageHeader("Barriers", { tools: searchBox("Name of a barrier") }),
@@ -44,6 +44,7 @@ export const barrierPage = name => [pageHeader(code(name), { parent: pageLink("b
 /** @param {string} barrier */
 function barrierState(barrier) {
     const open = dialogButton("Open", {
+        changes: [{ key: btoa(encode(barrier)) }],
         title: `Open ${escapeText(barrier)}?`,
         text: "All clients that wait at the barrier proceed. The key with the barrier's name is deleted.",
         danger: true,

@@ -5,7 +5,7 @@ import { BULK, call, toApiError } from "../core/api.js"
 import { escapeText } from "../core/bytes.js"
 import { h } from "../core/dom.js"
 import { duration, hex, int, number, size } from "../core/format.js"
-import { isRoot } from "../core/permissions.js"
+import { CLUSTER } from "../core/permissions.js"
 import { poll, query } from "../core/poll.js"
 import { actionsColumn, showMore, table } from "../core/table.js"
 import { badge, code, detail, loaded, meter, muted, nameLink, pageHeader, section } from "../core/widgets.js"
@@ -25,7 +25,7 @@ export function clusterPage() {
     const { quotas = [] } = query("/v1/quota/list", {}, { seconds: 5, optional: true }).value ?? {}
     const { guards = [] } = query("/v1/guard/list", {}, { seconds: 5, optional: true }).value ?? {}
     return [
-        pageHeader("Cluster", { tools: isRoot() && reclaimButton() }),
+        pageHeader("Cluster", { tools: reclaimButton() }),
         problemCallouts(problemsAt("cluster")),
         cluster && clusterFacts(cluster),
         section(
@@ -120,6 +120,7 @@ function memberTable(members) {
 
 const reclaimButton = () =>
     dialogButton("Reclaim space", {
+        changes: [CLUSTER],
         title: "Compact the store?",
         text: "All earlier versions of all keys are deleted. Reads and watches at an earlier revision fail afterwards.",
         submit: "Compact",
@@ -143,21 +144,20 @@ const alarmTable = (alarms, members) =>
     table("Alarms", alarms, ({ alarm, memberID }) => `${alarm} ${memberID}`, [
         { title: "Alarm", class: "name", cell: ({ alarm = "NONE" }) => badge("bad", alarm) },
         { title: "Member", cell: ({ memberID }) => members.find(member => member.id === memberID)?.name ?? hex(memberID) },
-        actionsColumn(
-            alarm =>
-                isRoot() &&
-                dialogButton("Clear", {
-                    title: `Clear the ${alarm.alarm} alarm?`,
-                    text:
-                        alarm.alarm === "CORRUPT"
-                            ? "Writes resume, although a member's data may differ from that of the others. Replace that member first."
-                            : "The alarm is raised again if the store is still over its quota.",
-                    danger: true,
-                    async run() {
-                        await call("/v3/maintenance/alarm", { ...alarm, action: "DEACTIVATE" })
-                        return "Cleared the alarm."
-                    },
-                }),
+        actionsColumn(alarm =>
+            dialogButton("Clear", {
+                changes: [CLUSTER],
+                title: `Clear the ${alarm.alarm} alarm?`,
+                text:
+                    alarm.alarm === "CORRUPT"
+                        ? "Writes resume, although a member's data may differ from that of the others. Replace that member first."
+                        : "The alarm is raised again if the store is still over its quota.",
+                danger: true,
+                async run() {
+                    await call("/v3/maintenance/alarm", { ...alarm, action: "DEACTIVATE" })
+                    return "Cleared the alarm."
+                },
+            }),
         ),
     ])
 

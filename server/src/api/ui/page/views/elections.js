@@ -19,7 +19,7 @@ export function electionsPage() {
         }),
         loaded(result, ({ locks = [], next }) => [
             locks.length > 0 ? electionTable(locks) : emptyList("elections", hint),
-            pager(next),
+            pager(next, locks.length === 0),
             h(
                 "p",
                 { class: "muted" },

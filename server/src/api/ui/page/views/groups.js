@@ -15,7 +15,7 @@ export function groupsPage() {
         pageHeader("Groups", { tools: searchBox("Search groups") }),
         loaded(queryList("/v1/groups", {}), ({ groups = [], next }) => [
             groups.length > 0 ? groupTable(groups) : emptyList("groups", hint),
-            pager(next),
+            pager(next, groups.length === 0),
         ]),
     ]
 }
@@ -32,7 +32,7 @@ export const groupPage = group => [
     pageHeader(code(group), { parent: pageLink("groups", "Groups") }),
     loaded(query("/v1/group/describe", { group, after: route().parameters.after, most: PAGE_SIZE }), ({ members = [], next }) => [
         members.length > 0 ? memberTable(members) : empty("The group has no members"),
-        pager(next),
+        pager(next, members.length === 0),
     ]),
 ]
 

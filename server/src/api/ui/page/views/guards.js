@@ -3,7 +3,7 @@
 import { dialogButton } from "../core/actions.js"
 import { call } from "../core/api.js"
 import { escapeText } from "../core/bytes.js"
-import { isRoot } from "../core/permissions.js"
+import { CLUSTER } from "../core/permissions.js"
 import { actionsColumn, table } from "../core/table.js"
 import { code, nameLink } from "../core/widgets.js"
 
@@ -12,12 +12,13 @@ export const guardTable = guards =>
     table("Write guards", guards, guard => guard.prefix, [
         { title: "Prefix", class: "name", cell: guard => code(guard.prefix) },
         { title: "Writers must hold", cell: guard => nameLink("lock", guard.lock) },
-        actionsColumn(guard => isRoot() && removeButton(guard)),
+        actionsColumn(removeButton),
     ])
 
 /** @param {pb.Guard} guard */
 const removeButton = ({ prefix }) =>
     dialogButton("Remove", {
+        changes: [CLUSTER],
         title: `Remove the write guard on ${escapeText(prefix)}?`,
         text: "Clients can then write under the prefix without holding the lock, and so can a holder that has lost it.",
         danger: true,
@@ -30,6 +31,7 @@ const removeButton = ({ prefix }) =>
 /** @param {string} lock */
 export const addGuardButton = lock =>
     dialogButton("Add guard", {
+        changes: [CLUSTER],
         title: "Add a write guard",
         text: `Writes under the prefix fail unless their client proves that it holds ${escapeText(lock)}.`,
         fields: [{ name: "prefix", label: "Key prefix", required: true }],

@@ -4,7 +4,7 @@ import { dialogButton } from "../core/actions.js"
 import { call } from "../core/api.js"
 import { h } from "../core/dom.js"
 import { count, duration, int } from "../core/format.js"
-import { isRoot } from "../core/permissions.js"
+import { CLUSTER } from "../core/permissions.js"
 import { query } from "../core/poll.js"
 import { showMore, table } from "../core/table.js"
 import { badge, loaded, relativeTime, section, sessionName } from "../core/widgets.js"
@@ -17,6 +17,8 @@ const ENDS = {
     RELEASED: "Released",
     EXPIRED: badge("warn", "Lease expired"),
     REVOKED: "Session closed",
+    FORCED: badge("warn", "Released by force"),
+    HANDED_OVER: "Handed over",
 }
 
 /** @param {string} lock */
@@ -28,7 +30,7 @@ export function holdHistory(lock) {
         const { rows, more } = showMore(`holds ${lock}`, holds, HOLDS_PER_PAGE)
         return [holdTable(rows), more]
     })
-    return section("History", content, result.value && !result.value.count && isRoot() && enableButton())
+    return section("History", content, result.value && !result.value.count && enableButton())
 }
 
 /** @param {pb.PastHold[]} holds */
@@ -43,6 +45,7 @@ const holdTable = holds =>
 
 const enableButton = () =>
     dialogButton("Record holds", {
+        changes: [CLUSTER],
         title: "Record the history of all locks?",
         text: "The cluster records every exclusive hold and leadership from now on, and drops the oldest records first.",
         fields: [{ name: "holds", label: "Holds to retain", value: 10_000, min: 1, required: true }],

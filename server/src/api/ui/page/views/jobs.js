@@ -5,6 +5,7 @@ import { BULK, call } from "../core/api.js"
 import { encode, escapeBytes, escapeText } from "../core/bytes.js"
 import { h } from "../core/dom.js"
 import { count, duration, int, number, truncate } from "../core/format.js"
+import { mayChange } from "../core/permissions.js"
 import { query, redraw } from "../core/poll.js"
 import { route, url } from "../core/route.js"
 import { actionsColumn, PAGE_SIZE, pager, table } from "../core/table.js"
@@ -54,6 +55,9 @@ let selection = { url: "", ids: /** @type {Set<string>} */ (new Set()) }
 export const jobLink = (queue, id, text = id) =>
     h("a", { class: "mono nowrap", href: url("job", `${queue}/${id}`) }, escapeText(text))
 
+/** @type {(name: string | undefined) => pb.PermissionTarget[]} */
+export const queueTargets = name => [{ resource: { kind: "QUEUE", name } }]
+
 /** Returns a payload as a byte string. */
 export const payloadOf = (/** @type {{ text?: string, data?: string }} */ { text = "", data }) => (data ? atob(data) : encode(text))
 
@@ -100,9 +104,12 @@ const idOf = info => info.job?.id ?? ""
  * @param {string} verb
  * @param {number | undefined} done
  * @param {string[] | undefined} ids
+ * @param {string} why The reason for which the action skips a job.
  */
-const outcome = (verb, done, ids) =>
-    `${verb} ${count(done, "job")}.${ids && ids.length > int(done) ? ` Skipped ${number(ids.length - int(done))}.` : ""}`
+function outcome(verb, done, ids, why) {
+    const skipped = (ids?.length ?? 0) - int(done)
+    return `${verb} ${count(done, "job")}.${skipped > 0 ? ` Skipped ${number(skipped)}: ${why}.` : ""}`
+}
 
 /**
  * @param {string} queue
@@ -111,7 +118,7 @@ const outcome = (verb, done, ids) =>
  */
 async function reviveJobs(queue, ids, force) {
     const { revived } = await call("/v1/queue/revive", { queue, ids, all: !ids, force }, BULK)
-    return outcome("Revived", revived, ids)
+    return outcome("Revived", revived, ids, "no longer dead, or another job has the same deduplication key")
 }
 
 /**
@@ -123,12 +130,14 @@ async function reviveJobs(queue, ids, force) {
 export function reviveButton(label, queue, jobs) {
     const ids = jobs.map(({ id = "" }) => id)
     const superseded = jobs.filter(job => job.superseded).length
-    if (superseded === 0) return actionButton(label, () => reviveJobs(queue, ids))
+    const changes = queueTargets(queue)
+    if (superseded === 0) return actionButton(label, { changes, run: () => reviveJobs(queue, ids) })
     const title =
         jobs.length === 1
             ? "Revive a superseded job?"
             : `Revive ${count(jobs.length, "job")}, including ${number(superseded)} superseded?`
     return dialogButton(label, {
+        changes,
         title,
         text: "A superseded job has an older payload than another job with its deduplication key. Running it can overwrite newer data.",
         submit: "Revive anyway",
@@ -143,7 +152,7 @@ export function reviveButton(label, queue, jobs) {
  */
 async function discardJobs(queue, ids) {
     const { discarded } = await call("/v1/queue/discard", { queue, ids, all: !ids }, BULK)
-    return outcome("Discarded", discarded, ids)
+    return outcome("Discarded", discarded, ids, "no longer dead")
 }
 
 /**
@@ -154,25 +163,36 @@ async function discardJobs(queue, ids) {
  */
 export function jobActions(queue, state, infos, suffix = "") {
     if (state === "COMPLETED") return undefined
-    const ids = infos.map(idOf)
+    const [ids, changes] = [infos.map(idOf), queueTargets(queue)]
     const jobs = ids.length === 1 ? "this job" : count(ids.length, "job")
     if (state === "DEAD") {
-        const discard = { title: `Discard ${jobs}?`, text: "Discarded jobs cannot be recovered.", danger: true }
+        const discard = { changes, title: `Discard ${jobs}?`, text: "Discarded jobs cannot be recovered.", danger: true }
         const dead = infos.map(({ job = {} }) => job)
         return [
             reviveButton(`Revive${suffix}`, queue, dead),
             dialogButton(`Discard${suffix}`, { ...discard, run: () => discardJobs(queue, ids) }),
         ]
     }
-    const runNow = async () => outcome("Promoted", (await call("/v1/queue/run-now", { queue, ids })).promoted, ids)
+    const runNow = async () =>
+        outcome(
+            "Promoted",
+            (await call("/v1/queue/run-now", { queue, ids })).promoted,
+            ids,
+            "no longer delayed, or waiting for another job",
+        )
     const cancel = {
+        changes,
         title: `Cancel ${jobs}?`,
         text: "Cancelled jobs are deleted. The worker of a claimed job loses its claim, and its acknowledgement fails.",
         submit: `Cancel ${ids.length === 1 ? "job" : "jobs"}`,
         danger: true,
-        run: async () => outcome("Cancelled", (await call("/v1/queue/cancel", { queue, ids })).cancelled, ids),
+        run: async () =>
+            outcome("Cancelled", (await call("/v1/queue/cancel", { queue, ids })).cancelled, ids, "already completed or deleted"),
     }
-    return [state === "DELAYED" && actionButton(`Run${suffix} now`, runNow), dialogButton(`Cancel${suffix}`, cancel)]
+    return [
+        state === "DELAYED" && actionButton(`Run${suffix} now`, { changes, run: runNow }),
+        dialogButton(`Cancel${suffix}`, cancel),
+    ]
 }
 
 /**
@@ -182,20 +202,21 @@ export function jobActions(queue, state, infos, suffix = "") {
  * @param {number} total
  */
 function bulkActions(queue, { state, title }, total) {
+    const changes = queueTargets(queue)
     const jobs = `all ${title.toLowerCase()} jobs of ${escapeText(queue)}`
     const text = `The queue has ${number(total)} at present. Deleted jobs cannot be recovered.`
     if (state === "DEAD") {
         const revive = `The queue has ${number(total)} at present. Each job is requeued with its attempt count reset, unless it is superseded or its key is in use.`
         return [
-            dialogButton("Revive all", { title: `Revive ${jobs}?`, text: revive, run: () => reviveJobs(queue) }),
-            dialogButton("Discard all", { title: `Discard ${jobs}?`, text, danger: true, run: () => discardJobs(queue) }),
+            dialogButton("Revive all", { changes, title: `Revive ${jobs}?`, text: revive, run: () => reviveJobs(queue) }),
+            dialogButton("Discard all", { changes, title: `Discard ${jobs}?`, text, danger: true, run: () => discardJobs(queue) }),
         ]
     }
     const run = async () => {
         const { purged } = await call("/v1/queue/purge", { queue, states: [state] }, BULK)
         return `Deleted ${count(purged, "job")}.`
     }
-    return dialogButton("Purge", { title: `Delete ${jobs}?`, text, danger: true, run })
+    return dialogButton("Purge", { changes, title: `Delete ${jobs}?`, text, danger: true, run })
 }
 
 /**
@@ -231,11 +252,15 @@ export function jobList(queue, state, total) {
     const title = `${state.title} jobs`
     const none = (/** @type {string | undefined} */ next) =>
         error
-            ? empty(`No ${title.toLowerCase()} match the filter`, next && "The search has not reached the end. Next continues it.")
+            ? empty(
+                  `No ${after ? "more " : ""}${title.toLowerCase()} match the filter`,
+                  next && "The search has not reached the end. Next continues it.",
+              )
             : empty(`No ${title.toLowerCase()}`, state.meaning)
     const list = loaded(result, ({ jobs = [], next }) => [
         jobs.length > 0 ? jobTable(title, queue, state.state, jobs) : none(next),
-        pager(next),
+        // A search continues from page to page, so its last page may never have had a match.
+        pager(next, jobs.length === 0 && !error),
     ])
     return section(title, list, [(total > 0 || error) && searchBox("Filter by error"), tools])
 }
@@ -254,8 +279,9 @@ function jobTable(label, queue, state, jobs) {
         supersededBadge(job),
         job.last_error && h("div", { class: "detail bad clamp" }, truncate(job.last_error, PREVIEW_LENGTH)),
     ]
+    const hasActions = state !== "COMPLETED" && mayChange(queueTargets(queue))
     return table(label, jobs, idOf, [
-        state !== "COMPLETED" && {
+        hasActions && {
             title: checkbox("Select all", jobs.map(idOf)),
             class: "check",
             cell: info => checkbox(`Select ${idOf(info)}`, [idOf(info)]),
@@ -285,7 +311,7 @@ function jobTable(label, queue, state, jobs) {
         state === "DEAD" || state === "COMPLETED"
             ? { title: state === "DEAD" ? "Died" : "Completed", cell: info => relativeTime(info.died_ms ?? info.completed_ms) }
             : { title: "Enqueued", class: "minor", cell: info => relativeTime(info.job?.enqueued_ms) },
-        state !== "COMPLETED" && actionsColumn(info => jobActions(queue, state, [info])),
+        hasActions && actionsColumn(info => jobActions(queue, state, [info])),
     ])
 }
 

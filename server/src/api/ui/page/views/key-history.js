@@ -1,7 +1,7 @@
 // The earlier values of a key, back to the last compaction.
 
 import { ApiError, call, toApiError, watch } from "../core/api.js"
-import { decode, escapeBytes } from "../core/bytes.js"
+import { escapeValue, plainText } from "../core/bytes.js"
 import { h } from "../core/dom.js"
 import { int, size, truncate } from "../core/format.js"
 import { poll } from "../core/poll.js"
@@ -27,8 +27,8 @@ export function keyHistory(key, revision) {
                 value === undefined
                     ? muted(`Deleted at revision ${revision}`)
                     : [
-                          muted(`Revision ${revision}, ${size(value.length)}`),
-                          h("pre", null, truncate(decode(value) ?? escapeBytes(value), 1000)),
+                          muted(`Revision ${revision}, ${size(value.length)}`, plainText(value) === undefined && ", with escapes"),
+                          h("pre", null, truncate(plainText(value) ?? escapeValue(value), 1000)),
                       ],
             ),
         )

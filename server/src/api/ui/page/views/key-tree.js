@@ -4,7 +4,6 @@ import { call } from "../core/api.js"
 import { escapeBytes, prefixEnd } from "../core/bytes.js"
 import { h } from "../core/dom.js"
 import { int, number } from "../core/format.js"
-import { readableRanges } from "../core/permissions.js"
 import { poll, redraw } from "../core/poll.js"
 import { bytesUrl } from "../core/route.js"
 import { limitOf, showMore } from "../core/table.js"
@@ -142,7 +141,7 @@ async function countKeys(permissions, nodes) {
  */
 export function rangesUnder(permissions, prefix) {
     const [from, to] = prefix ? [prefix, prefixEnd(prefix)] : ["\0", "\0"]
-    return readableRanges(permissions)
+    return permissions.readable
         .map(({ key, end }) => ({ key: key > from ? key : from, end: end === "\0" || (to !== "\0" && to < end) ? to : end }))
         .filter(({ key, end }) => end === "\0" || key < end)
 }

@@ -5,7 +5,6 @@ import { call } from "../core/api.js"
 import { escapeText } from "../core/bytes.js"
 import { h } from "../core/dom.js"
 import { count, duration, int, number, truncate } from "../core/format.js"
-import { isRoot } from "../core/permissions.js"
 import { query } from "../core/poll.js"
 import { route } from "../core/route.js"
 import { actionsColumn, PAGE_SIZE, pager, showMore, table } from "../core/table.js"
@@ -37,7 +36,7 @@ export function lockPage(resource, isElection) {
             parent: isElection ? pageLink("elections", "Elections") : pageLink("locks", "Locks"),
             status: result.value && [badge("neutral", typeOf(info)), problemBadges(resource)],
             tools: result.value && [
-                kind === "SEMAPHORE" && limitButton(name, info),
+                kind === "SEMAPHORE" && !!(info.limit || info.holder || info.waiters) && limitButton(name, info),
                 info.holder && !info.holder.foreign_key && askButton(resource),
             ],
         }),
@@ -47,14 +46,14 @@ export function lockPage(resource, isElection) {
             loaded(page, ({ places = [], next }) => [
                 holderWaits(places, graph),
                 places.length > 0 && placeTable(info, places, !after),
-                pager(next),
+                pager(next, places.length === 0),
             ]),
             graph.edges && section("Related waits", waitGraph(graph)),
             kind === "LOCK" && [
                 section(
                     "Write guards",
                     guards.length > 0 ? guardTable(guards) : h("p", { class: "muted" }, "No key prefix requires this lock."),
-                    isRoot() && addGuardButton(name),
+                    addGuardButton(name),
                 ),
                 holdHistory(name),
             ],
@@ -92,6 +91,7 @@ function summary({ resource, holder, holders = 0, waiters, longest_wait_ms, elec
             : " is first in the wait queue until it is deleted, because it belongs to no client."
         return callout("bad", h("strong", null, "Blocked"), ": the key ", keyLink(atob(holder.foreign_key)), explanation)
     }
+    if (!holder && !waiters && isSemaphore && !limit) return empty("The semaphore does not exist")
     if (!holder && !waiters && !isSemaphore) return empty(election ? "No leader and no candidates" : "The lock is free")
     const held = isSemaphore
         ? h("strong", null, `${number(permits)} of ${count(limit, "permit")} held.`)
@@ -154,34 +154,47 @@ function placeTable(info, places, isFirstPage) {
         { title: "Duration", class: "number", cell: place => duration(place.since_ms) },
         { title: "Fencing token", class: "number minor", cell: place => place.fencing_token },
         actionsColumn(place =>
-            place.priority !== undefined && !place.holds ? handOverButton(info, place) : releaseButton(info.resource, place),
+            place.priority !== undefined && !place.holds ? handOverButton(info, place) : releaseButton(info, place),
         ),
     ])
 }
 
 /**
- * @param {pb.Resource} resource
+ * @param {pb.LockInfo & { resource: pb.Resource }} info
  * @param {pb.Place} place
  */
-function releaseButton(resource, { session, label, value, holds, foreign_key, fencing_token }) {
+function releaseButton({ resource, holders = 0 }, { session, label, value, holds, foreign_key, fencing_token }) {
     const client = sessionName(session, label ?? value?.slice(0, 200))
     const run = async () => {
-        const { released } = await call("/v1/release", { ...selector(resource), fencing_token })
+        const { released } = await call("/v1/release", { ...selector(resource), fencing_token, forced: true })
         return !released ? "The entry had already left the wait queue." : foreign_key ? "Deleted the key." : `Removed ${client}.`
     }
     if (foreign_key) {
         const text = [keyLink(atob(foreign_key)), session && ` belongs to ${client}, which may still be working under it.`]
-        return dialogButton("Delete key", { title: "Delete this key?", text, danger: true, run })
+        return dialogButton("Delete key", { changes: [{ resource }], title: "Delete this key?", text, danger: true, run })
     }
     if (!holds)
         return dialogButton("Remove", {
+            changes: [{ resource }],
             title: `Remove ${client}?`,
             text: "The waiter loses its position in the wait queue.",
             danger: true,
             run,
         })
-    const text = `The next waiter acquires at once, while ${client} may still be working. Only writes that check the fencing token are safe.`
-    return dialogButton("Force release", { title: `Force the release of ${escapeText(resource.name)}?`, text, danger: true, run })
+    const effect =
+        resource.kind === "SEMAPHORE"
+            ? "The permits become free at once"
+            : holders > 1
+              ? `A writer still has to wait for ${count(holders - 1, "other reader")}, but no longer for this one`
+              : "The next waiter acquires at once"
+    const text = `${effect}, although ${client} may still be working. Only writes that check the fencing token are safe.`
+    return dialogButton("Force release", {
+        changes: [{ resource }],
+        title: `Force the release of ${escapeText(resource.name)}?`,
+        text,
+        danger: true,
+        run,
+    })
 }
 
 /**
@@ -190,6 +203,7 @@ function releaseButton(resource, { session, label, value, holds, foreign_key, fe
  */
 const handOverButton = ({ resource, holder }, { session, label }) =>
     dialogButton("Make leader", {
+        changes: [{ resource }, { session }],
         title: `Transfer the leadership to ${sessionName(session, label)}?`,
         text: "The current leader loses its leadership at once, and may still be working.",
         danger: true,
@@ -202,6 +216,7 @@ const handOverButton = ({ resource, holder }, { session, label }) =>
 /** @param {pb.Resource} resource */
 const askButton = resource =>
     dialogButton("Ask to release", {
+        changes: [{ resource }],
         title: `Ask the holders of ${escapeText(resource.name)} to release?`,
         text: "The request is advisory: each holder decides what to do.",
         fields: [{ name: "reason", label: "Reason", placeholder: "Optional" }],
@@ -217,6 +232,7 @@ const askButton = resource =>
  */
 const limitButton = (semaphore, info) =>
     dialogButton("Set limit", {
+        changes: [{ resource: info.resource }],
         title: `Change the limit of ${escapeText(semaphore)}?`,
         text: "Lowering the limit does not revoke permits that are already held.",
         fields: [{ name: "limit", label: "Permits", value: info.limit, min: 1, required: true }],

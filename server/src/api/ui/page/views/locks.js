@@ -33,7 +33,7 @@ export function locksPage() {
         }),
         loaded(result, ({ locks = [], next }) => [
             locks.length > 0 ? lockTable(locks) : emptyList("locks, elections or semaphores", hint),
-            pager(next),
+            pager(next, locks.length === 0),
         ]),
     ]
 }

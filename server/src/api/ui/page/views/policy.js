@@ -1,10 +1,11 @@
 // The policy of a queue.
 
 import { dialogButton } from "../core/actions.js"
-import { call } from "../core/api.js"
+import { call, toApiError } from "../core/api.js"
 import { escapeText } from "../core/bytes.js"
-import { exactDuration, number } from "../core/format.js"
+import { count, exactDuration, int, number } from "../core/format.js"
 import { facts, muted, section } from "../core/widgets.js"
+import { queueTargets } from "./jobs.js"
 
 /** @type {{ name: keyof pb.QueuePolicy, title: string, unit?: string, unset: string }[]} */
 const SETTINGS = [
@@ -23,6 +24,102 @@ const SETTINGS = [
     { name: "rate_period_ms", title: "Rate period", unit: "ms", unset: "1 s" },
 ]
 
+const JOBS_PER_PAGE = 1000
+/** The jobs beyond these pages count as expiring. */
+const COUNTED_PAGES_MAX = 10
+
+/**
+ * For each state whose jobs expire: how long a policy keeps them, and since when.
+ * @type {{ state: pb.JobState, stat: "dead" | "completed", since: "died_ms" | "completed_ms", retention: (policy: pb.QueuePolicy) => number }[]}
+ */
+const EXPIRIES = [
+    { state: "DEAD", stat: "dead", since: "died_ms", retention: policy => Number(policy.dead_retention_ms ?? Infinity) },
+    {
+        state: "COMPLETED",
+        stat: "completed",
+        since: "completed_ms",
+        retention: policy => Math.max(int(policy.completed_retention_ms), int(policy.unique_for_ms)),
+    },
+]
+
+/**
+ * Describes the jobs in one state that a new policy deletes at once, if there are any.
+ * @param {pb.QueueInfo} info
+ * @param {pb.QueuePolicy} policy
+ * @param {(typeof EXPIRIES)[number]} expiry
+ */
+async function expiringJobs({ queue, stats, policy: before = {} }, policy, { state, stat, since, retention }) {
+    if (retention(policy) >= retention(before)) return undefined
+    const cutoff = Date.now() - retention(policy)
+    let [kept, expired, hasParts, after] = [0, 0, false, ""]
+    for (let page = 0; page === 0 || (after && page < COUNTED_PAGES_MAX); page++) {
+        const { jobs = [], next = "" } = await call("/v1/queue/jobs", {
+            queue,
+            state,
+            after,
+            most: JOBS_PER_PAGE,
+            without_content: true,
+        })
+        const old = jobs.filter(info => int(info[since]) <= cutoff)
+        kept += jobs.length - old.length
+        expired += old.length
+        // A dead part stays for as long as a job waits for its set.
+        hasParts ||= state === "DEAD" && old.some(info => info.job?.part_of)
+        after = next
+    }
+    if (after) expired = int(stats?.[stat]) - kept
+    return expired > 0 && `${after || hasParts ? "up to " : ""}${count(expired, `${stat} job`)}`
+}
+
+/**
+ * Replaces the API's field names and milliseconds in an error with what the form shows.
+ * @param {string} message
+ */
+const inFormTerms = message =>
+    message
+        .replace(/(_ms is |_ms \()(\d+)/g, (_, before, value) => before + exactDuration(value))
+        .replace(/\b[a-z]+(?:_[a-z]+)+\b/g, word => SETTINGS.find(({ name }) => name === word)?.title ?? word)
+
+/**
+ * @param {string} queue
+ * @param {pb.QueuePolicy} policy
+ */
+function editButton(queue, policy) {
+    // Only the changes are sent, so that a concurrent change of another setting survives.
+    const changed = (/** @type {Record<string, string>} */ values) =>
+        SETTINGS.map(({ name }) => name).filter(name => values[name] !== String(policy[name] ?? ""))
+    return dialogButton("Edit", {
+        changes: queueTargets(queue),
+        title: `Policy of ${escapeText(queue)}`,
+        text:
+            "Changes also apply to jobs that are already queued. Durations need a unit, such as 14 d, 12 h, 30 min or 5 s. " +
+            "An empty field restores the default. 0 attempts means unlimited.",
+        fields: SETTINGS.map(({ name, title, unit, unset }) => ({
+            name,
+            label: unit === "%" ? `${title} (%)` : title,
+            value: policy[name],
+            placeholder: `${unset} (default)`,
+            ...(unit === "ms" ? { isDuration: true } : { min: 0 }),
+        })),
+        submit: "Save",
+        async warn(values) {
+            const info = await call("/v1/queue/get", { queue })
+            const next = { ...info.policy, ...Object.fromEntries(changed(values).map(name => [name, values[name] || undefined])) }
+            const losses = (await Promise.all(EXPIRIES.map(expiry => expiringJobs(info, next, expiry)))).filter(Boolean)
+            return losses.length > 0 ? `This policy deletes ${losses.join(" and ")} at once. They cannot be recovered.` : undefined
+        },
+        async run(values) {
+            const names = changed(values)
+            if (names.length === 0) return "The policy is unchanged."
+            const set = Object.fromEntries(names.filter(name => values[name]).map(name => [name, values[name]]))
+            await call("/v1/queue/policy", { queue, policy: set, unset: names.filter(name => !values[name]) }).catch(error => {
+                throw Object.assign(toApiError(error), { message: inFormTerms(toApiError(error).message) })
+            })
+            return "Saved the policy."
+        },
+    })
+}
+
 /**
  * @param {string} queue
  * @param {pb.QueuePolicy} policy
@@ -36,24 +133,5 @@ export function policySection(queue, policy) {
             value === undefined ? muted(`${unset} (default)`) : unit === "ms" ? exactDuration(value) : number(value) + unit,
         ]
     })
-    const edit = dialogButton("Edit", {
-        title: `Policy of ${escapeText(queue)}`,
-        text: "Changes also apply to jobs that are already queued. An empty field restores the default. 0 attempts means unlimited.",
-        fields: SETTINGS.map(({ name, title, unit, unset }) => ({
-            name,
-            label: unit ? `${title} (${unit})` : title,
-            value: policy[name],
-            placeholder: `${unset} (default)`,
-            min: 0,
-        })),
-        submit: "Save",
-        async run(values) {
-            // Send only the changes, so that a concurrent change of another setting survives.
-            const changes = SETTINGS.map(({ name }) => name).filter(name => values[name] !== String(policy[name] ?? ""))
-            const set = Object.fromEntries(changes.filter(name => values[name]).map(name => [name, values[name]]))
-            await call("/v1/queue/policy", { queue, policy: set, unset: changes.filter(name => !values[name]) })
-            return "Saved the policy."
-        },
-    })
-    return section("Policy", facts(Object.fromEntries(values)), edit)
+    return section("Policy", facts(Object.fromEntries(values)), editButton(queue, policy))
 }

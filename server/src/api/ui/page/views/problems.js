@@ -4,7 +4,7 @@ import { dialogButton } from "../core/actions.js"
 import { call } from "../core/api.js"
 import { escapeText } from "../core/bytes.js"
 import { h } from "../core/dom.js"
-import { capitalize, count, int, truncate } from "../core/format.js"
+import { capitalize, count, truncate } from "../core/format.js"
 import { poll } from "../core/poll.js"
 import { badge, callout, code, detail } from "../core/widgets.js"
 import { kindOf, resourceUrl } from "./resources.js"
@@ -25,7 +25,7 @@ const COLLAPSED_MIN = 5
 /** @type {Record<pb.Problem.Severity, import("../core/widgets.js").Tone>} */
 const TONES = { CRITICAL: "bad", WARNING: "warn", NOTICE: "neutral" }
 
-const THRESHOLDS = { long_hold_ms: "Long hold (s)", backlog_ms: "Backlog (s)" }
+const THRESHOLDS = { long_hold_ms: "Long hold", backlog_ms: "Backlog" }
 
 /** @param {pb.Problem} problem */
 export const toneOf = ({ severity = "WARNING" }) => TONES[severity]
@@ -130,16 +130,16 @@ export function problemList(problems) {
 
 export const thresholdsButton = () =>
     dialogButton("Thresholds", {
+        changes: [],
         title: "Problem thresholds",
         text: "How long a lock may be held while another client waits, and how long a job may wait. Applies only to this browser.",
         fields: Object.entries(THRESHOLDS).map(([name, label]) => {
-            const stored = localStorage.getItem(name)
-            return { name, label, min: 0, placeholder: "60 (default)", value: stored ? int(stored) / 1000 : undefined }
+            return { name, label, isDuration: true, placeholder: "1 min (default)", value: localStorage.getItem(name) ?? undefined }
         }),
         submit: "Save",
         async run(values) {
-            for (const [name, seconds] of Object.entries(values)) {
-                if (seconds) localStorage.setItem(name, String(1000 * Math.min(int(seconds), 1e9)))
+            for (const [name, milliseconds] of Object.entries(values)) {
+                if (milliseconds) localStorage.setItem(name, milliseconds)
                 else localStorage.removeItem(name)
             }
             return "Saved the thresholds."

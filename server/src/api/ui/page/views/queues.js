@@ -6,12 +6,24 @@ import { escapeText } from "../core/bytes.js"
 import { chart } from "../core/chart.js"
 import { h } from "../core/dom.js"
 import { duration, int, number } from "../core/format.js"
-import { query } from "../core/poll.js"
-import { route, url, urlWith } from "../core/route.js"
+import { poll, query } from "../core/poll.js"
+import { route, url } from "../core/route.js"
 import { actionsColumn, pager, showMore, table } from "../core/table.js"
-import { badge, code, commandHint, emptyList, loaded, muted, nameLink, pageHeader, pageLink, queryList } from "../core/widgets.js"
+import {
+    badge,
+    code,
+    commandHint,
+    empty,
+    emptyList,
+    loaded,
+    muted,
+    nameLink,
+    pageHeader,
+    pageLink,
+    queryList,
+} from "../core/widgets.js"
 import { searchBox, section, tally, tiles } from "../core/widgets.js"
-import { jobLink, jobList, jobLookup, shortId, STATES } from "./jobs.js"
+import { jobLink, jobList, jobLookup, queueTargets, shortId, STATES } from "./jobs.js"
 import { placeLink } from "./locks.js"
 import { policySection } from "./policy.js"
 import { problemCallouts, problemsAt, titleOf, toneOf } from "./problems.js"
@@ -56,7 +68,10 @@ function pauseButton({ queue, paused }) {
         return `${paused ? "Resumed" : "Paused"} ${escapeText(queue)}.`
     }
     const text = "Workers receive no more jobs until the queue is resumed. Pushes are still accepted, and claimed jobs can finish."
-    return paused ? actionButton("Resume", run) : dialogButton("Pause", { title: `Pause ${escapeText(queue)}?`, text, run })
+    const changes = queueTargets(queue)
+    return paused
+        ? actionButton("Resume", { changes, run })
+        : dialogButton("Pause", { changes, title: `Pause ${escapeText(queue)}?`, text, run })
 }
 
 export function queuesPage() {
@@ -65,7 +80,7 @@ export function queuesPage() {
         pageHeader("Queues", { tools: searchBox("Search queues") }),
         loaded(queryList("/v1/queue/list", {}), ({ queues = [], next }) => [
             queues.length > 0 ? queueTable(queues) : emptyList("queues", hint),
-            pager(next),
+            pager(next, queues.length === 0),
         ]),
     ]
 }
@@ -88,9 +103,26 @@ const queueTable = queues =>
         actionsColumn(pauseButton),
     ])
 
+/**
+ * Returns null if there is no such queue. GetQueue reports it as empty, and only the list tells the two apart.
+ * @param {string} queue
+ */
+async function findQueue(queue) {
+    const info = await call("/v1/queue/get", { queue })
+    if (Object.keys(info.stats ?? {}).length > 0) return info
+    let after = ""
+    do {
+        const { queues = [], next = "" } = await call("/v1/queue/list", { filter: queue, after })
+        const found = queues.find(other => other.queue === queue)
+        if (found) return found
+        after = next
+    } while (after)
+    return null
+}
+
 /** @param {string} queue */
 export function queuePage(queue) {
-    const result = query("/v1/queue/get", { queue })
+    const result = poll(`queue ${queue}`, () => findQueue(queue))
     const { schedules = [] } = query("/v1/schedule/list", { queue }, { seconds: 5 }).value ?? {}
     const { places = [] } = query("/v1/why", { queue }, { seconds: 5 }).value ?? {}
     const idle = places.filter(place => !place.holds)
@@ -102,6 +134,10 @@ export function queuePage(queue) {
         }),
         problemCallouts(problemsAt("queue", queue)),
         loaded(result, info => {
+            if (!info) {
+                const hint = "A queue exists while it has jobs, workers, schedules or settings."
+                return [charts(queue, true), empty("The queue does not exist", hint)]
+            }
             if (initial.queue !== queue) initial = { queue, state: STATES.find(({ stat }) => info.stats?.[stat]) ?? STATES[0] }
             const current = STATES.find(({ title }) => title.toLowerCase() === route().parameters.state) ?? initial.state
             return [
@@ -110,7 +146,7 @@ export function queuePage(queue) {
                     ...STATES.map(state => ({
                         title: state.title,
                         value: jobCount(info, state),
-                        href: urlWith({ state: state.title.toLowerCase() }),
+                        href: url("queue", queue, { state: state.title.toLowerCase() }),
                         current: state === current,
                     })),
                     { title: "Oldest job", value: oldestAge(info) },
@@ -154,8 +190,9 @@ const setTable = (queue, sets) =>
     ])
 
 /** @param {string} queue */
-function charts(queue) {
+function charts(queue, onlyIfActive = false) {
     const { samples = [], step_ms = 1 } = query("/v1/queue/activity", { queue }, { seconds: 5 }).value ?? {}
+    if (onlyIfActive && !samples.some(sample => sample.pushed || sample.depth)) return undefined
     // The interval of the last sample has not ended, so its rates would be too low.
     const complete = samples.slice(0, -1)
     const rate = (/** @type {keyof pb.QueueSample} */ field) => column(complete, field).map(jobs => (jobs * 60_000) / step_ms)

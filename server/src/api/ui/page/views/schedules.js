@@ -11,7 +11,7 @@ import { route } from "../core/route.js"
 import { actionsColumn, PAGE_SIZE, pager, table } from "../core/table.js"
 import { badge, code, commandHint, detail, empty, facts, loaded, muted, nameLink, pageHeader } from "../core/widgets.js"
 import { pageLink, relativeTime, section, tally } from "../core/widgets.js"
-import { jobLink, payloadOf, reviveButton } from "./jobs.js"
+import { jobLink, payloadOf, queueTargets, reviveButton } from "./jobs.js"
 import { problemCallouts, problemsAt } from "./problems.js"
 
 /** @type {Record<pb.ScheduleRun.Result, import("../core/widgets.js").Tone>} */
@@ -43,7 +43,7 @@ function pauseButton({ queue, name, paused }) {
         await call("/v1/schedule/set", { schedule: { queue, name, paused: !paused } })
         return `${paused ? "Resumed" : "Paused"} ${escapeText(name)}.`
     }
-    return queue && actionButton(paused ? "Resume" : "Pause", run)
+    return queue && actionButton(paused ? "Resume" : "Pause", { changes: queueTargets(queue), run })
 }
 
 /**
@@ -91,7 +91,7 @@ export function schedulesPage() {
         pageHeader("Schedules"),
         loaded(query("/v1/schedule/list", { after: route().parameters.after, most: PAGE_SIZE }), ({ schedules = [], next }) => [
             schedules.length > 0 ? scheduleTable(schedules, true) : empty("No schedules", hint),
-            pager(next),
+            pager(next, schedules.length === 0),
         ]),
     ]
 }
@@ -126,27 +126,31 @@ function reviveRunButton(queue, id) {
 function scheduleActions({ schedule = {}, last_run: run }) {
     const { queue, name, text, data, priority, tenant, attempts } = schedule
     const job = run?.result === "FAILED" && run.job
+    // After an unknown outcome, the user may confirm the same dialog again.
+    const once = { id: crypto.getRandomValues(new BigUint64Array(2)).join() }
     return [
         queue && job && reviveRunButton(queue, job),
         queue &&
             dialogButton("Run now", {
+                changes: queueTargets(queue),
                 title: `Run ${escapeText(name)} now?`,
                 text: "One extra job is pushed, whatever the overlap policy. The job does not count as a run of the schedule.",
                 async run() {
-                    const { id } = await call("/v1/queue/push", { queue, text, data, priority, tenant, attempts })
+                    const { id } = await call("/v1/queue/push", { queue, text, data, priority, tenant, attempts }, once)
                     return `Pushed job ${id}.`
                 },
             }),
         pauseButton(schedule),
         dialogButton("Delete", {
+            changes: [{ resource: { kind: "SCHEDULE", name, queue } }],
             title: `Delete ${escapeText(name)}?`,
             text: queue
                 ? "The schedule pushes no more jobs. Jobs that it has already pushed stay in the queue."
                 : "Only the record of the last run is deleted. A client that still runs this cron job creates the record again.",
             danger: true,
             async run() {
-                await call("/v1/schedule/delete", { queue, name })
-                return `Deleted ${escapeText(name)}.`
+                const { deleted } = await call("/v1/schedule/delete", { queue, name })
+                return deleted ? `Deleted ${escapeText(name)}.` : "The schedule had already been deleted."
             },
         }),
     ]

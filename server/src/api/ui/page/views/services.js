@@ -21,7 +21,7 @@ export function servicesPage() {
         pageHeader("Services", { tools: searchBox("Search services") }),
         loaded(queryList("/v1/service/list", {}), ({ services = [], next }) => [
             services.length > 0 ? serviceTable(services) : emptyList("services", hint),
-            pager(next),
+            pager(next, services.length === 0),
         ]),
     ]
 }
@@ -48,7 +48,7 @@ export const servicePage = service => [
         query("/v1/service/describe", { service, after: route().parameters.after, most: PAGE_SIZE }),
         ({ instances = [], next }) => [
             instances.length > 0 ? instanceTable(service, instances) : empty("No instance is registered"),
-            pager(next),
+            pager(next, instances.length === 0),
         ],
     ),
 ]
@@ -98,5 +98,9 @@ function drainButton(service, info) {
         return `${info.drained ? "Ended the drain of" : "Draining"} ${escapeText(id)}.`
     }
     const text = "Clients send it no new requests. It stays registered, and in-flight requests complete."
-    return info.drained ? actionButton("End drain", run) : dialogButton("Drain", { title: `Drain ${escapeText(id)}?`, text, run })
+    /** @type {pb.PermissionTarget[]} The drain rewrites a key of the instance's session. */
+    const changes = [{ resource: { kind: "SERVICE", name: service } }, { session: info.session?.session ?? "0" }]
+    return info.drained
+        ? actionButton("End drain", { changes, run })
+        : dialogButton("Drain", { changes, title: `Drain ${escapeText(id)}?`, text, run })
 }

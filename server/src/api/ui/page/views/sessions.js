@@ -19,7 +19,7 @@ export function sessionsPage() {
         pageHeader("Sessions", { tools: searchBox("Search IDs, hosts and commands") }),
         loaded(queryList("/v1/session/list", {}), ({ sessions = [], next }) => [
             sessions.length > 0 ? sessionTable(sessions) : emptyList("sessions", hint),
-            pager(next),
+            pager(next, sessions.length === 0),
         ]),
     ]
 }
@@ -50,6 +50,7 @@ const sessionTable = sessions =>
 /** @param {pb.SessionInfo} info */
 export const revokeButton = ({ session, label }) =>
     dialogButton("End session", {
+        changes: [{ session }],
         title: `End the session of ${sessionName(session, label)}?`,
         text: "Its lease is revoked. Everything that it holds is released at once, while the client may still be working. A live client may open a new session.",
         danger: true,

@@ -12,13 +12,16 @@ import { badge, code, commandHint, empty, loaded, muted, nameLink, pageHeader, p
 import { detail, facts, section, sessionLink, tally, tiles } from "../core/widgets.js"
 import { problemCallouts, problemsAt } from "./problems.js"
 
+/** @type {(name: string) => pb.PermissionTarget[]} */
+const groupTargets = name => [{ resource: { kind: "SHARD_GROUP", name } }]
+
 export function shardGroupsPage() {
     const hint = commandHint("A shard group divides work among live workers:", "batonctl shard --help")
     return [
         pageHeader("Shard groups"),
         loaded(query("/v1/shards/list", { after: route().parameters.after, with_summaries: true }), ({ summaries = [], next }) => [
             summaries.length > 0 ? groupTable(summaries) : empty("No shard groups", hint),
-            pager(next),
+            pager(next, summaries.length === 0),
         ]),
     ]
 }
@@ -95,6 +98,7 @@ function labelOf(session) {
 const groupActions = (group, { config }) => [
     !!config?.count &&
         dialogButton("Resize", {
+            changes: groupTargets(group),
             title: `Change the number of shards of ${escapeText(group)}?`,
             text: "Owners are asked to release removed shards. Some application keys map to other shards afterwards.",
             fields: [{ name: "shards", label: "Shards", value: config.count, min: 1, required: true }],
@@ -104,6 +108,7 @@ const groupActions = (group, { config }) => [
             },
         }),
     dialogButton("Delete", {
+        changes: groupTargets(group),
         title: `Delete ${escapeText(group)}?`,
         text: "The group's configuration is deleted. A group that has workers cannot be deleted.",
         danger: true,
@@ -164,9 +169,9 @@ function drainButton(group, { worker: { id } = {}, draining }) {
         await call("/v1/shards/drain", { group, worker: id, undo: draining })
         return `${draining ? "Ended the drain of" : "Draining"} ${escapeText(id)}.`
     }
-    if (draining) return actionButton("End drain", run)
+    if (draining) return actionButton("End drain", { changes: groupTargets(group), run })
     const text = "Its shards move to the other workers. The drain outlasts a restart of the worker."
-    return dialogButton("Drain", { title: `Drain ${escapeText(id)}?`, text, run })
+    return dialogButton("Drain", { changes: groupTargets(group), title: `Drain ${escapeText(id)}?`, text, run })
 }
 
 /**

@@ -15,15 +15,16 @@ const ACCESS = { READ: "Read", WRITE: "Write", READWRITE: "Read and write" }
 const rolesOf = name => query("/v3/auth/user/get", { name }, POLLING).value?.roles ?? []
 
 export function usersPage() {
-    const content = loaded(permissions(), ({ authEnabled, isRoot }) => {
+    const content = loaded(permissions(), ({ isRoot }) => {
         if (!isRoot) {
             const name = user.name ?? ""
             const note = callout("info", "Only the root role can list all users. These are your own roles.")
             return [note, section("Users", userList([name])), section("Roles", roleList(rolesOf(name)))]
         }
         const [users, roles] = [query("/v3/auth/user/list", {}, POLLING), query("/v3/auth/role/list", {}, POLLING)]
+        const status = query("/v3/auth/status", {}, POLLING).value
         return [
-            !authEnabled && callout("warn", "Authentication is disabled: every client has full access."),
+            status && !status.enabled && callout("warn", "Authentication is disabled: every client has full access."),
             section(
                 "Users",
                 loaded(users, ({ users = [] }) => userList(users)),

@@ -53,13 +53,12 @@ export function deadlockCallouts({ deadlocks = [], possible_deadlocks = [] }) {
 
 /** @param {pb.WaitEdge[]} edges */
 function deadlock(edges) {
-    const removable = edges.find(edge => edge.resource?.name)
     return callout(
         "bad",
         h("strong", null, "Deadlock"),
         ": no client proceeds until one gives up.",
         waitList(edges),
-        removable && breakButton(removable),
+        edges.map(edge => edge.resource?.name && breakButton(edge)).find(Boolean),
     )
 }
 
@@ -77,11 +76,12 @@ const possibleDeadlock = edges =>
 /** @param {pb.WaitEdge} edge */
 const breakButton = ({ waiter, resource = {}, fencing_token }) =>
     dialogButton("Break deadlock", {
+        changes: [{ resource }],
         title: "Break the deadlock?",
         text: `The request of ${sessionName(waiter?.session, waiter?.label)} for ${nameOf(resource)} fails. The client keeps what it holds.`,
         danger: true,
         async run() {
-            const { released } = await call("/v1/release", { ...selector(resource), fencing_token })
+            const { released } = await call("/v1/release", { ...selector(resource), fencing_token, forced: true })
             return released ? "Removed the waiter." : "The waiter had already left the wait queue."
         },
     })
