@@ -148,12 +148,19 @@ export function toLost(message: LostMessage = {}): Lost {
   return new Lost(message.code ?? "CODE_UNSPECIFIED", message.reason ?? "the hold has ended");
 }
 
-function hasBigInt(value: unknown): boolean {
-  return typeof value === "object" && value !== null ? Object.values(value).some(hasBigInt) : typeof value === "bigint";
+/** Copies only the objects that change. A replacer would cost `JSON.stringify` its fast path. */
+function quoteBigInts(value: unknown): unknown {
+  if (typeof value !== "object" || value === null) return typeof value === "bigint" ? value.toString() : value;
+  if (Array.isArray(value)) return value.map(quoteBigInts);
+  const fields = value as Record<string, unknown>;
+  let copy: typeof fields | undefined;
+  for (const name of Object.keys(fields)) {
+    const quoted = quoteBigInts(fields[name]);
+    if (quoted !== fields[name]) (copy ??= { ...fields })[name] = quoted;
+  }
+  return copy ?? value;
 }
 
 export function encode(body: object): string {
-  // A replacer costs a call from native code for each field.
-  if (!hasBigInt(body)) return JSON.stringify(body);
-  return JSON.stringify(body, (_, value: unknown) => (typeof value === "bigint" ? value.toString() : value));
+  return JSON.stringify(quoteBigInts(body));
 }
