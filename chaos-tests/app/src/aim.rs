@@ -1,13 +1,17 @@
 //! Chooses the hold that the next fault targets, and the moment.
 //!
 //! [Groups](History::group_of) of resources take turns, and each goes through the plan at its own pace.
+//! In overtime, they get only the faults that a pass still needs.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use anyhow::Result;
 
+use crate::check::coverage::{self, Missing};
 use crate::fault_kind::FaultKind;
-use crate::history::{GroupName, History, Hold, IDLE_MAX, Kind, MILLISECOND, Nanos, SECOND};
+use crate::history::{
+    GroupName, History, Hold, IDLE_MAX, Kind, LONG_LIVED, MILLISECOND, Nanos, SECOND,
+};
 use crate::observer::{Observer, POLL_INTERVAL};
 use crate::options::{Options, SHORT_TTL};
 use crate::plan::Plan;
@@ -47,6 +51,9 @@ pub struct Aim<'a> {
     plan: &'a Plan,
     groups: BTreeMap<GroupName, Group>,
     holds_seen: usize,
+    missing: BTreeMap<GroupName, Missing>,
+    /// Whether `--seconds` has passed, or `--hits` is reached.
+    pub is_overtime: bool,
 }
 
 /// Whether a fault is now aimed by the method that its step does not name.
@@ -66,6 +73,20 @@ impl Group {
         let holds = holds.filter(|hold| history.resources[hold.resource].kind != Kind::Shard);
         let mut durations: Vec<Nanos> = holds.filter_map(Hold::normal_duration).collect();
         chaos_tests::report::totals::percentile(&mut durations, 50)
+    }
+
+    /// Whether a holder keeps working far beyond the typical hold time. It is then a leader, and
+    /// the earlier releases were resignations.
+    fn is_led_by(&self, history: &History, hold: &Hold) -> bool {
+        let works_after = |typical| {
+            let lines = history.lines.iter().rev();
+            let mut late = lines.take_while(|it| it.at > hold.from + 2 * typical + LONG_LIVED);
+            late.any(|it| it.event.token == hold.token)
+        };
+        hold.job.is_none()
+            && !hold.is_disturbed
+            && hold.from + LONG_LIVED < history.now
+            && self.typical(history).is_some_and(works_after)
     }
 
     /// Returns the longest recent time without a hold, if the holds come periodically.
@@ -113,6 +134,8 @@ impl<'a> Aim<'a> {
             plan,
             groups: BTreeMap::new(),
             holds_seen: 0,
+            missing: BTreeMap::new(),
+            is_overtime: false,
         }
     }
 
@@ -149,8 +172,10 @@ impl<'a> Aim<'a> {
                 target.catch = trace
                     .run_to_position(observer, &target, &mut group.sweep, fixed)
                     .await?;
-                observer.history.resources[resource].positions =
-                    group.sweep.positions(target.is_long_lived);
+                if !group.sweep.is_empty() {
+                    let found = group.sweep.found(target.is_long_lived);
+                    observer.history.set_positions(target.hold, found);
+                }
                 target.idle_time = group.idle_time(&observer.history);
             }
             if let Some(catch) = &target.catch
@@ -187,7 +212,9 @@ impl<'a> Aim<'a> {
             };
             ttl <= self.options.ttl_max() && (name.0 != Kind::Key || ttl <= SHORT_TTL || is_best())
         };
-        self.plan.targets(name) && group.ttl.is_none_or(is_worthwhile)
+        self.plan.targets(name)
+            && group.ttl.is_none_or(is_worthwhile)
+            && (!self.is_overtime || self.missing.contains_key(name))
     }
 
     async fn next_hold(
@@ -199,6 +226,7 @@ impl<'a> Aim<'a> {
     ) -> Result<Option<Target>> {
         let began = observer.history.now;
         let mut last_busy = began;
+        self.missing = coverage::missing(&observer.history, self.plan);
         while observer.now() < deadline.min(last_busy + self.options.timeout * SECOND) {
             let history = &observer.history;
             if history.faults.is_empty()
@@ -211,11 +239,11 @@ impl<'a> Aim<'a> {
                 std::mem::replace(&mut self.holds_seen, history.holds.len())..history.holds.len();
             // An open hold can have moved to another group.
             for hold in new.chain(history.open.iter().copied()) {
-                let recent = &mut self
-                    .groups
-                    .entry(history.group_of_hold(hold))
-                    .or_default()
-                    .recent;
+                let group = self.groups.entry(history.group_of_hold(hold)).or_default();
+                if group.is_led_by(history, &history.holds[hold]) {
+                    group.recent.retain(|it| history.open.contains(it));
+                }
+                let recent = &mut group.recent;
                 if recent.back() < Some(&hold) {
                     recent.push_back(hold);
                 }
@@ -226,6 +254,9 @@ impl<'a> Aim<'a> {
             let active = self.groups.iter().filter(|(name, group)| {
                 self.is_eligible(name, history) && group.is_active(name, history)
             });
+            if self.is_overtime && active.clone().next().is_none() {
+                break;
+            }
             // A trace can wait for the next hold of a periodic group.
             let periodic = active
                 .clone()
@@ -271,8 +302,12 @@ impl<'a> Aim<'a> {
             return None;
         }
         let steps = self.plan.steps(hold.job.is_some());
-        let step = steps[group.faults.checked_rem(steps.len())?];
-        let is_fixed = step.is_at_message && self.plan.only.is_some();
+        let mut step = steps[group.faults.checked_rem(steps.len())?];
+        let missing = self.missing.get(&name);
+        let owed = missing.and_then(|it| it.keys().next().filter(|_| self.is_overtime));
+        step.kind = *owed.unwrap_or(&step.kind);
+        let untested = missing.and_then(|it| it.get(&step.kind));
+        let is_fixed = owed.is_some() || step.is_at_message && self.plan.only.is_some();
         // Periodic holds are too few to be hit by chance. They are traced unless they have no messages.
         let period = group.period(history).filter(|_| {
             is_fixed
@@ -325,6 +360,7 @@ impl<'a> Aim<'a> {
                 is_long_lived,
                 idle_time: group.idle_time(history),
                 is_at_message,
+                untested: untested.cloned().unwrap_or_default(),
                 catch: None,
             },
         ))

@@ -5,7 +5,6 @@ use std::path::Path;
 
 use anyhow::{Result, bail, ensure};
 use chaos_tests::progress::say;
-use tokio::time::Instant;
 
 use crate::fault_kind::FaultKind;
 use crate::history::{History, SECOND};
@@ -17,8 +16,6 @@ use crate::single_fault::SingleFault;
 
 /// Duration of a rerun, in seconds.
 const SHORT_RUN: u64 = 10;
-/// Seconds after which no further rerun starts, unless `--seconds` is longer.
-const BUDGET: u64 = 60;
 const NOT_RESET: &str = "--check fails even before the application starts. Reset the data in --setup, or keep it in BATON_CHAOS_DIR";
 
 struct Reruns<'a> {
@@ -51,7 +48,6 @@ pub async fn explain(
     directory: &Path,
     original: &Findings,
 ) -> Result<String> {
-    let (began, budget) = (Instant::now(), options.seconds.max(BUDGET));
     let mut reruns = Reruns {
         seed,
         directory,
@@ -96,12 +92,8 @@ pub async fn explain(
     let faults = distinct_faults(&original.history);
     // Some bugs need a fault several times. A check that requires work gets as much time as it had without faults.
     let rounds = [1, 100].into_iter().skip(usize::from(initial.is_some()));
-    let (mut tried, mut repeated) = (0, Vec::new());
+    let mut missed = faults.clone();
     for (hits, fault) in rounds.flat_map(|hits| faults.iter().map(move |it| (hits, it))) {
-        if tried > 0 && began.elapsed().as_secs() > budget {
-            break;
-        }
-        tried += 1;
         (options.only, options.hits) = (Some(fault.clone()), Some(hits));
         let rerun = reruns
             .run(
@@ -110,8 +102,8 @@ pub async fn explain(
                 Scope::Faults,
             )
             .await?;
-        if !rerun.history.faults.is_empty() && !repeated.contains(&fault) {
-            repeated.push(fault);
+        if !rerun.history.faults.is_empty() {
+            missed.retain(|it| it != fault);
         }
         if rerun.failed_check.is_some() {
             let Some(culprit) = rerun.history.faults.first() else {
@@ -136,10 +128,14 @@ pub async fn explain(
             ));
         }
     }
+    ensure!(
+        missed.is_empty(),
+        "{passed}, and with each fault alone, except for these, which could not be repeated: {}",
+        serde_json::to_string(&missed)?
+    );
     Ok(format!(
-        "{passed}, and with each of the {} of {} faults that were repeated alone. The bug is rare, or needs another fault or several: narrow it \
-         down with --faults.",
-        repeated.len(),
+        "{passed}, and with each of the {} faults alone. The bug is rare, or needs several faults: \
+         narrow it down with --faults.",
         faults.len()
     ))
 }

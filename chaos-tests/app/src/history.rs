@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use baton_recipes_core::run_once;
 pub use chaos_tests::history::Nanos;
 use serde::Serialize;
 
@@ -18,6 +19,8 @@ pub const SECOND: Nanos = 1000 * MILLISECOND;
 pub(crate) const LONG_LIVED: Nanos = 2 * SECOND;
 /// The longest time between two units of work that is waited for.
 pub(crate) const IDLE_MAX: Nanos = 15 * SECOND;
+/// Time beyond the TTL within which a restarted cluster deletes the keys of abandoned leases.
+const EXPIRY_DELAY: Nanos = 3 * SECOND;
 /// Maximum number of locks in a directory that are tested separately. More are probably named after entities.
 const SIBLINGS_MAX: usize = 8;
 /// Maximum number of names in a message.
@@ -78,7 +81,7 @@ pub struct Resource {
     pub is_suspended: bool,
     /// Whether the resource has had a waiter, or has passed from one replica to another.
     pub is_contended: bool,
-    /// The positions that were seen in the holds of its group.
+    /// The positions that were found in its group. Only one resource of a group has them.
     pub positions: Vec<Position>,
     /// The resource's holds, oldest first.
     #[serde(skip)]
@@ -93,6 +96,11 @@ impl Resource {
             .find_map(|set| self.name.rfind(|it| set.contains(it)));
         let end = separator.map_or(self.name.len(), |at| at + 1);
         (self.kind, self.name[..end].to_owned())
+    }
+
+    /// Whether this is the lock of a run-once task.
+    pub(crate) fn is_run_once(&self) -> bool {
+        run_once::is_lock(self.name.as_bytes())
     }
 
     /// False for a leased key that may as well be a registration or a cache entry.
@@ -344,11 +352,23 @@ impl History {
         groups
     }
 
+    /// Replaces the positions of a hold's group.
+    pub(crate) fn set_positions(&mut self, hold: usize, positions: Vec<Position>) {
+        let group = self.group_of_hold(hold);
+        for index in 0..self.resources.len() {
+            let resource = &self.resources[index];
+            if !resource.positions.is_empty() && self.group_of(resource) == group {
+                self.resources[index].positions.clear();
+            }
+        }
+        self.resources[self.holds[hold].resource].positions = positions;
+    }
+
     /// Returns the holds of a resource, oldest first.
     pub fn holds_of<'a>(
         &'a self,
         resource: &'a Resource,
-    ) -> impl DoubleEndedIterator<Item = &'a Hold> {
+    ) -> impl DoubleEndedIterator<Item = &'a Hold> + Clone {
         resource.holds.iter().map(|hold| &self.holds[*hold])
     }
 
@@ -373,6 +393,28 @@ impl History {
     /// Returns the outage, if the run has had it.
     pub fn outage(&self) -> Option<&Fault> {
         self.faults.iter().find(|it| it.kind == FaultKind::Outage)
+    }
+
+    /// Returns the time after a fault from which a key shows a live client, and not an old lease.
+    pub(crate) fn settled(&self, fault: &Fault) -> Nanos {
+        fault.until.saturating_add(self.ttl * SECOND + EXPIRY_DELAY)
+    }
+
+    /// Returns the number of processes that were started other than after a normal exit.
+    pub(crate) fn starts(&self) -> usize {
+        let is_forced = |exit: &&Exit| {
+            let mut faults = self.faults.iter();
+            exit.code != 0 || faults.any(|it| (it.from..=it.until).contains(&exit.at))
+        };
+        self.services.len() + self.exits.iter().filter(is_forced).count()
+    }
+
+    /// Whether a group is only held for a while at the start of each process.
+    pub(crate) fn is_for_start_up(&self, group: &[&Resource]) -> bool {
+        let holds = Vec::from_iter(group.iter().flat_map(|it| self.holds_of(it)));
+        holds.len() <= self.starts()
+            && holds.iter().any(|it| it.normal_duration().is_some())
+            && holds.iter().all(|it| it.until.is_some() || it.is_orphaned)
     }
 
     /// Returns the position of each kill that was aimed at a producer.

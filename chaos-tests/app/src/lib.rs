@@ -29,6 +29,7 @@ mod run;
 mod seccomp;
 mod service;
 pub mod single_fault;
+mod start_up;
 pub mod statement;
 mod supervisor;
 mod sweep;

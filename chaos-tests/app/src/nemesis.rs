@@ -21,7 +21,7 @@ use crate::trace::Trace;
 /// Time for a release that the victim has already sent to be committed.
 const IN_FLIGHT: Nanos = 30 * MILLISECOND;
 /// Time for another replica to acquire a resource that has become free.
-const SUCCESSOR_TIMEOUT: Nanos = 5 * SECOND;
+pub const SUCCESSOR_TIMEOUT: Nanos = 5 * SECOND;
 /// Time for an idle worker to receive another job, if the targeted one was acknowledged too soon.
 const NEXT_JOB_TIMEOUT: Nanos = 500 * MILLISECOND;
 /// Approximate time that a pause may spend on finding a better moment, at one hold per retry.

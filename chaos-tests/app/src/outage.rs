@@ -95,9 +95,7 @@ pub async fn judge(observer: &mut Observer, options: &Options) -> Result<Judgeme
     observer.stage = "waiting for each replica to recover".to_owned();
     let history = &observer.history;
     let timeout = (options.timeout + history.ttl) * SECOND;
-    let settled = history
-        .outage()
-        .map_or(0, |it| recovery::settled(history, it));
+    let settled = history.outage().map_or(0, |it| history.settled(it));
     // A replica that takes a lock now and then needs a moment to show its next request.
     let wait = (settled + SECOND).saturating_sub(observer.now());
     observer.sleep(wait).await?;
@@ -130,7 +128,7 @@ async fn cut_off_rivals(observer: &mut Observer, group: &GroupName, timeout: Nan
             break;
         };
         let purpose = format!(
-            "to see whether {} still asks for {}",
+            "to see whether {} still uses {}",
             history.replica_name(suspect.replica),
             history.resources[suspect.resource]
         );

@@ -67,6 +67,11 @@ impl Plan {
         if is_job { &self.jobs } else { &self.holds }
     }
 
+    /// Whether each position in a job's handler, or else in a hold, is to get this kind of fault.
+    pub(crate) fn sweeps(&self, kind: FaultKind, is_job: bool) -> bool {
+        self.only.is_none() && self.steps(is_job).iter().any(|it| it.kind == kind)
+    }
+
     /// Whether the plan has faults for a group.
     pub(crate) fn targets(&self, (kind, name): &GroupName) -> bool {
         // A key is grouped with its directory until a second replica acquires it.
@@ -78,8 +83,7 @@ impl Plan {
 
     /// Returns the streams in which the current producers are to be killed.
     pub(crate) fn pushes(&self, history: &History) -> Vec<Stream> {
-        let has_kills = self.only.is_none() && self.jobs.iter().any(|it| it.kind == Kill);
-        if !has_kills || !history.has_breakpoints {
+        if !self.sweeps(Kill, true) || !history.has_breakpoints {
             return Vec::new();
         }
         let streams = |service: Option<&str>| {
@@ -97,6 +101,12 @@ impl Plan {
         let only = self.only.as_ref().filter(|it| it.kind == Kill)?;
         let position = only.before.as_ref();
         position.filter(|it| Destination::AROUND_PUSH.contains(&it.stream.to))
+    }
+
+    /// Returns the number of the write after which `--only` kills a holder during the start-up.
+    pub(crate) fn only_start_up(&self) -> Option<usize> {
+        let position = self.only.as_ref()?.before.as_ref()?;
+        (position.stream.to == Destination::StartUp).then_some(position.number)
     }
 
     pub(crate) fn of(seed: u64, options: &Options) -> Self {
@@ -126,6 +136,7 @@ impl Plan {
                 let mut rest = [Pause, CutOff, Kill, DropResponse, Terminate, Member]
                     .map(timed)
                     .to_vec();
+                rest.retain(|it| !opening.contains(it));
                 rest.extend(opening[1..].iter().filter(|(kind, _)| *kind != CutOff));
                 rest.shuffle(&mut random);
                 kinds.extend(opening.into_iter().chain(rest));

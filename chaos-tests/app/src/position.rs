@@ -20,6 +20,8 @@ pub enum Destination {
     Push,
     /// The producer itself, as it waits for the response to a push.
     PushResponse,
+    /// Any recipient, after a write of a lock's first holders.
+    StartUp,
 }
 
 impl Destination {
@@ -52,6 +54,7 @@ impl Stream {
             Destination::File => format!("file write {numbers}"),
             Destination::Push => format!("push {numbers}"),
             Destination::PushResponse => format!("the response to push {numbers}"),
+            Destination::StartUp => format!("the step after start-up write {numbers}"),
         };
         let from = self
             .from
@@ -71,4 +74,16 @@ pub struct Position {
     /// The message's number, from 1. It counts from the grant or, in a long-lived hold or a
     /// producer, from a random moment.
     pub number: usize,
+}
+
+impl Position {
+    /// Returns the point just after a holder's `number`-th write during the start-up.
+    pub(crate) fn at_start_up(number: usize) -> Self {
+        let stream = Stream {
+            from: None,
+            to: Destination::StartUp,
+            is_shared: false,
+        };
+        Self { stream, number }
+    }
 }

@@ -14,13 +14,14 @@ use crate::aim::{self, Aim};
 use crate::check::{self, coverage, progress};
 use crate::history::{History, Nanos, SECOND};
 use crate::logs;
-use crate::nemesis::Nemesis;
+use crate::nemesis::{Nemesis, SUCCESSOR_TIMEOUT};
 use crate::observer::Observer;
 use crate::options::{Options, shell};
 use crate::outage;
 use crate::plan::Plan;
 use crate::position::Position;
 use crate::producer;
+use crate::start_up;
 use crate::supervisor::{CANNOT_RUN, Launcher};
 
 /// Minimum ratio of the time between two checks during the faults to the duration of a check.
@@ -29,6 +30,10 @@ const CHECK_SPACING: u64 = 20;
 const PRODUCER_SPACING: Nanos = 15 * SECOND;
 /// Time for which the replicas are observed before an outage that is the only fault.
 const WARM_UP: Nanos = 10 * SECOND;
+/// Maximum time beyond `--seconds` for the faults that a pass still needs.
+const OVERTIME: Nanos = 180 * SECOND;
+/// Time without a hit after which the overtime ends early.
+const OVERTIME_IDLE: Nanos = 30 * SECOND;
 /// A backlog is waited for if its rate lets it drain within this multiple of `--timeout`.
 const DRAIN_TIMEOUTS: f64 = 4.0;
 
@@ -126,7 +131,7 @@ impl Run<'_> {
             bail!(failure);
         }
         if scope != Scope::Check {
-            if !self.start_replicas().await? {
+            if !self.start_replicas(plan, scope).await? {
                 ensure!(
                     scope == Scope::Faults,
                     "the application acquired nothing in a rerun"
@@ -155,8 +160,8 @@ impl Run<'_> {
             self.observer.stage = "running without faults".to_owned();
             self.observer.sleep(options.seconds * SECOND).await?;
         }
-        let began = self.observer.now();
-        let mut has_violation = scope == Scope::Faults && self.inject_faults(plan).await?;
+        let began = self.observer.history.holds[0].from;
+        let mut has_violation = scope == Scope::Faults && self.inject_faults(plan, began).await?;
         let gaps = coverage::gaps(&self.observer.history, plan);
         // The outage comes last, because a later kill would restart a replica that has given up.
         let has_outage = scope == Scope::Faults
@@ -201,9 +206,9 @@ impl Run<'_> {
     }
 
     /// Returns whether the application has acquired anything.
-    async fn start_replicas(&mut self) -> Result<bool> {
+    async fn start_replicas(&mut self, plan: &Plan, scope: Scope) -> Result<bool> {
         let (options, observer) = (self.options, &mut self.observer);
-        observer.stage = "waiting for the first acquisition".to_owned();
+        observer.stage = "starting the replicas".to_owned();
         let members = self.cluster.member_addresses();
         for (service, command) in options.commands() {
             observer.add_replica(false, &command, self.directory, &members)?;
@@ -213,9 +218,14 @@ impl Run<'_> {
             observer.add_replica(true, &shell(load), self.directory, &members)?;
         }
         let timeout = options.timeout.max(options.seconds);
+        let deadline = observer.now() + timeout * SECOND;
+        if scope == Scope::Faults {
+            start_up::kill_holders(observer, options, plan, deadline).await?;
+        }
+        let left = deadline.saturating_sub(observer.now());
         let has_acquired =
             |it: &mut Observer| it.history.holds.iter().any(|hold| hold.replica.is_some());
-        if observer.wait_until(timeout * SECOND, has_acquired).await? {
+        if observer.wait_until(left, has_acquired).await? {
             return Ok(true);
         }
         let (problem, remedy) = match observer.has_traffic() {
@@ -238,13 +248,20 @@ impl Run<'_> {
     }
 
     /// Returns true as soon as the reported effects show a violation or an error.
-    async fn inject_faults(&mut self, plan: &Plan) -> Result<bool> {
+    async fn inject_faults(&mut self, plan: &Plan, began: Nanos) -> Result<bool> {
         let (options, observer, cluster) = (self.options, &mut self.observer, &mut self.cluster);
         let mut turn_began = observer.now();
-        let deadline = turn_began + options.seconds * SECOND;
+        // A long start-up leaves at least half of the time to the other faults.
+        let seconds = options.seconds * SECOND;
+        let deadline = (began + seconds).max(turn_began + seconds / 2);
         observer.stage = format!("injecting faults until {} s", deadline / SECOND);
         if let Some(position) = plan.only_push() {
             return self.repeat_kill(position, deadline).await.map(|()| false);
+        }
+        if plan.only_start_up().is_some() {
+            // The successor gets the time to repeat the work.
+            let wait = observer.history.ttl * SECOND + SUCCESSOR_TIMEOUT;
+            return observer.sleep(wait).await.map(|()| false);
         }
         if plan.holds.is_empty() && plan.jobs.is_empty() && plan.outage.is_some() {
             let warm_up = WARM_UP.min(options.seconds * SECOND);
@@ -252,7 +269,20 @@ impl Run<'_> {
         }
         let mut producers_due = 0;
         let (mut aim, mut misses, mut retries, mut next_check) = (Aim::new(options, plan), 0, 0, 0);
-        while let Some((target, trace)) = aim.next(observer, misses, turn_began, deadline).await? {
+        let mut last_hit = turn_began;
+        loop {
+            let end = match aim.is_overtime {
+                true => (deadline + OVERTIME).min(last_hit + OVERTIME_IDLE),
+                false => deadline,
+            };
+            let Some((target, trace)) = aim.next(observer, misses, turn_began, end).await? else {
+                if std::mem::replace(&mut aim.is_overtime, true) {
+                    break;
+                }
+                observer.stage = "injecting the remaining faults".to_owned();
+                last_hit = observer.now();
+                continue;
+            };
             let nemesis = Nemesis {
                 observer,
                 cluster,
@@ -260,7 +290,9 @@ impl Run<'_> {
                 target: &target,
                 retries: &mut retries,
             };
-            if !nemesis.inject(trace).await? {
+            if nemesis.inject(trace).await? {
+                last_hit = observer.now();
+            } else {
                 misses += 1;
                 if !aim::should_skip(misses, observer.now() - turn_began) {
                     continue;
@@ -286,13 +318,8 @@ impl Run<'_> {
                 turn_began = observer.now();
                 producers_due = turn_began + spacing;
             }
-            if options
-                .hits
-                .is_some_and(|hits| observer.history.hits().count() >= hits as usize)
-                && coverage::gaps(&observer.history, plan).is_empty()
-            {
-                break;
-            }
+            let hits = observer.history.hits().count();
+            aim.is_overtime |= options.hits.is_some_and(|it| hits >= it as usize);
         }
         if coverage::producer_gap(&observer.history, plan).is_some() {
             producer::kill_each(observer, plan).await?;

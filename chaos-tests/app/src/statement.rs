@@ -1,7 +1,8 @@
 //! Tells reads from writes by the first bytes of a message, whose protocol is unknown.
 
-const WRITES: [&str; 7] = [
-    "INSERT ", "UPDATE ", "DELETE ", "COMMIT", "POST /", "PUT /", "PATCH /",
+const WRITES: [&str; 10] = [
+    "INSERT ", "UPDATE ", "DELETE ", "CREATE ", "ALTER ", "DROP ", "COMMIT", "POST /", "PUT /",
+    "PATCH /",
 ];
 const READS: [&str; 7] = [
     "SELECT ",
@@ -30,12 +31,16 @@ pub enum Statement {
 }
 
 impl Statement {
-    /// Returns `None` for a message that only closes its connection.
+    /// Returns `None` for a message that only opens or closes its connection.
     pub fn classify(bytes: &[u8]) -> Option<Self> {
         let text = String::from_utf8_lossy(bytes).to_ascii_uppercase();
         let has_any = |words: &[&str]| words.iter().any(|it| text.contains(it));
         Some(match bytes {
             POSTGRES_TERMINATE => return None,
+            // PostgreSQL's SSLRequest, StartupMessage and password messages.
+            [0, 0, 0, 8, 4, 0xd2, _, _] | [0, 0, _, _, 0, 3, 0, _, b'u', ..] | [b'p', 0, 0, ..] => {
+                return None;
+            }
             [0x15..=0x17, 3, ..] if bytes.len() < STATEMENT_BYTES_MIN + TLS_OVERHEAD => Self::Other,
             // HTTP/2's control frames, such as the acknowledgement of a ping.
             [0, 0, _, 3..=8, 0 | 1, 0, ..] => Self::Other,

@@ -1,9 +1,9 @@
 //! Learns the positions in the holds of one group, and chooses the next one to hit.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::fault_kind::FaultKind;
-use crate::history::Nanos;
+use crate::history::{Nanos, SECOND};
 use crate::position::{Destination, Position, Stream};
 
 /// Number of recent holds from which the positions are taken.
@@ -23,8 +23,27 @@ pub struct Connection {
     pub descriptor: u64,
 }
 
-/// The number of messages on each connection during one hold.
-pub type Sample = BTreeMap<Connection, usize>;
+/// The messages of one hold, or of about a second of a long-lived hold.
+#[derive(Default)]
+pub struct Sample {
+    counts: BTreeMap<Connection, usize>,
+    /// The time of each message, if the hold is long-lived.
+    times: Vec<Nanos>,
+}
+
+impl Sample {
+    pub fn add(&mut self, connection: &Connection, time: Option<Nanos>) {
+        *self.counts.entry(connection.clone()).or_default() += 1;
+        self.times.extend(time);
+    }
+
+    /// Returns the number of units of work. In a long-lived hold, each is a burst of messages.
+    fn units(&self) -> usize {
+        let mean_gap = SECOND / self.times.len().max(1) as Nanos;
+        let bursts = self.times.chunk_by(|a, b| b - a < mean_gap / 2);
+        bursts.count().max(1)
+    }
+}
 
 #[derive(Default)]
 pub struct Sweep {
@@ -44,10 +63,14 @@ impl Sweep {
     }
 
     pub fn learn(&mut self, sample: Sample) {
-        if !sample.is_empty() {
+        if !sample.counts.is_empty() {
             self.samples.truncate(SAMPLES - 1);
             self.samples.push_front(sample);
         }
+    }
+
+    pub fn forget(&mut self) {
+        self.samples.clear();
     }
 
     pub fn is_empty(&self) -> bool {
@@ -66,7 +89,7 @@ impl Sweep {
 
     pub fn lengths(&self, sample: &Sample) -> BTreeMap<Stream, usize> {
         let mut lengths = BTreeMap::new();
-        for (connection, count) in sample {
+        for (connection, count) in &sample.counts {
             *lengths.entry(self.stream(connection)).or_default() += count;
         }
         lengths
@@ -74,7 +97,7 @@ impl Sweep {
 
     /// Returns the known positions, the most promising first. A hold usually ends with its write and begins with its check,
     /// so the order is from both ends inwards.
-    pub fn positions(&self, is_long_lived: bool) -> Vec<Position> {
+    fn positions(&self, is_long_lived: bool) -> Vec<Position> {
         let mut streams = BTreeMap::<Stream, Vec<usize>>::new();
         for (stream, length) in self.samples.iter().flat_map(|it| self.lengths(it)) {
             streams.entry(stream).or_default().push(length);
@@ -109,6 +132,21 @@ impl Sweep {
         ranked.into_iter().map(|(_, position)| position).collect()
     }
 
+    /// Returns the positions that a run must hit: those that a quarter of the units of work reach.
+    /// A rarer one, such as a reconnection, may never come again.
+    pub fn found(&self, is_long_lived: bool) -> Vec<Position> {
+        let samples = Vec::from_iter(self.samples.iter().map(|it| (self.lengths(it), it.units())));
+        let mut positions = self.positions(is_long_lived);
+        positions.retain(|Position { stream, number }| {
+            let reaching = samples.iter().filter(|(lengths, units)| {
+                let length = lengths.get(stream).unwrap_or(&0);
+                (length + units / 2) / units >= *number
+            });
+            4 * reaching.count() >= samples.len()
+        });
+        positions
+    }
+
     /// Returns the position that corresponds to one of another run, in which a server can have had another port.
     pub fn equivalent(&self, wanted: &Position) -> Position {
         let known = self.positions(false);
@@ -124,11 +162,18 @@ impl Sweep {
     }
 
     /// Returns the first of the positions that this kind of fault has tried least often.
-    pub fn next(&mut self, kind: FaultKind, is_long_lived: bool) -> Option<Position> {
-        let keys = self
-            .positions(is_long_lived)
-            .into_iter()
-            .map(|it| (kind, it));
+    /// Unless `wanted` is empty, the choice is limited to it.
+    pub fn next(
+        &mut self,
+        kind: FaultKind,
+        is_long_lived: bool,
+        wanted: &BTreeSet<Position>,
+    ) -> Option<Position> {
+        let mut positions = self.positions(is_long_lived);
+        if positions.iter().any(|it| wanted.contains(it)) {
+            positions.retain(|it| wanted.contains(it));
+        }
+        let keys = positions.into_iter().map(|it| (kind, it));
         let key = keys.min_by_key(|key| self.attempts.get(key).copied())?;
         *self.attempts.entry(key.clone()).or_default() += 1;
         Some(key.1)

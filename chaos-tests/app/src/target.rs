@@ -1,5 +1,7 @@
 //! The target of a fault, and the conditions under which a hold can be targeted.
 
+use std::collections::BTreeSet;
+
 use crate::fault_kind::FaultKind;
 use crate::history::{GroupName, History, Hold, Nanos};
 use crate::position::Position;
@@ -18,6 +20,8 @@ pub struct Target {
     /// The longest known time between two units of work.
     pub idle_time: Nanos,
     pub is_at_message: bool,
+    /// The positions of the group that still need this kind of fault.
+    pub untested: BTreeSet<Position>,
     /// Set if the holder waits at a breakpoint, for as long as the trace exists.
     pub catch: Option<Catch>,
 }

@@ -86,6 +86,14 @@ impl Trace {
         observer.read_events(false)
     }
 
+    /// Waits briefly for the next message.
+    pub async fn next(&mut self, observer: &mut Observer) -> Result<Option<Message>> {
+        if self.waiting.is_empty() {
+            self.receive(observer).await?;
+        }
+        Ok(self.waiting.pop_front())
+    }
+
     fn deadline(&self, target: &Target) -> Nanos {
         self.began + TIMEOUT + HOLDS * target.typical.unwrap_or(0) + target.idle_time
     }
@@ -168,7 +176,7 @@ impl Trace {
             let new = std::mem::replace(&mut seen, history.holds.len())..seen;
             samples.extend(
                 new.filter(|it| target.includes(history, *it))
-                    .map(|it| (it, Sample::new())),
+                    .map(|it| (it, Sample::default())),
             );
             let is_sampled = goal.is_none() && first_message.is_some_and(|at| now > at + SAMPLING);
             samples.retain(|hold, sample| {
@@ -197,7 +205,7 @@ impl Trace {
                 (goal, ended) = (
                     fixed
                         .map(|it| sweep.equivalent(it))
-                        .or_else(|| sweep.next(target.kind, is_long_lived)),
+                        .or_else(|| sweep.next(target.kind, is_long_lived, &target.untested)),
                     0,
                 );
             }
@@ -229,7 +237,7 @@ impl Trace {
                             .silence
                             .max(now - std::mem::replace(&mut last_message, now));
                     }
-                    *sample.entry(connection.clone()).or_default() += 1;
+                    sample.add(&connection, is_long_lived.then_some(now));
                     let stream = sweep.stream(&connection);
                     if goal
                         == Some(Position {
@@ -253,6 +261,9 @@ impl Trace {
         }
         if sweep.is_empty() && (is_long_lived || ended > 0) {
             sweep.skips = SKIPS;
+        } else if is_long_lived {
+            // The holder no longer sends what was sampled.
+            sweep.forget();
         }
         Ok(None)
     }

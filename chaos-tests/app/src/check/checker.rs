@@ -53,11 +53,12 @@ pub const PROGRESS: Checker = Checker {
     name: "progress",
     promise: "Every lock, election, queue and shard in use makes progress after the faults.",
     remedy: "Release holds on every error path. After a lost session, acquire or campaign again, or exit so that the \
-        process is restarted. If the application is only slow, raise --timeout.",
+        process is restarted. Let a leader report its effects, and report a skipped effect if there \
+        is nothing to write. If the application is only slow, raise --timeout.",
 };
 pub const RECOVERY: Checker = Checker {
     name: "recovery",
-    promise: "Every running replica campaigns, locks or claims again after an outage.",
+    promise: "Every running replica acquires and works again after an outage.",
     remedy: "Look in the replica's log for the error that ended its loop or thread. Retry after \
         Unavailable, OutcomeUnknown and Lost (with an etcd client, on a new session), or exit so \
         that the process is restarted. If the replica is only slow, raise --timeout.",
@@ -71,7 +72,7 @@ pub const COMMAND: Checker = Checker {
 };
 pub const COVERAGE: Checker = Checker {
     name: "faults",
-    promise: "A fault hits a holder of each contended resource.",
+    promise: "Faults hit a holder of each contended resource, and each position that was found.",
     remedy: "",
 };
 pub const EVENTS: Checker = Checker {

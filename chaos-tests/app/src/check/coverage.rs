@@ -8,7 +8,10 @@ use super::checker::COVERAGE;
 use crate::fault_kind::FaultKind;
 use crate::history::{Fault, GroupName, History, Hold, Kind, LONG_LIVED, Resource, names};
 use crate::plan::Plan;
-use crate::position::{Position, Stream};
+use crate::position::{Destination, Position, Stream};
+
+/// The faults that are aimed at positions.
+const AT_POSITIONS: [FaultKind; 2] = [FaultKind::Kill, FaultKind::Pause];
 
 fn holds<'a>(history: &'a History, group: &'a [&Resource]) -> impl Iterator<Item = &'a Hold> {
     group.iter().flat_map(|it| history.holds_of(it))
@@ -48,10 +51,11 @@ fn positions<'a>(
     group: &[&'a Resource],
     kind: FaultKind,
 ) -> [BTreeSet<&'a Position>; 2] {
-    let effective =
-        hits_on(history, name).filter(|it| it.kind == kind && !lacks_successor(history, it));
-    let tested: BTreeSet<&Position> = effective.flat_map(|it| &it.position).collect();
-    let known = group.iter().flat_map(|it| &it.positions);
+    let hits = hits_on(history, name).filter(|it| it.kind == kind);
+    let tested: BTreeSet<&Position> = hits.flat_map(|it| &it.position).collect();
+    // A successor would finish the work of the start-up, so a pause there could not be repeated.
+    let applies = |it: &&Position| kind == FaultKind::Kill || it.stream.to != Destination::StartUp;
+    let known = group.iter().flat_map(|it| &it.positions).filter(applies);
     let untested = known.filter(|it| !tested.contains(it)).collect();
     [tested, untested]
 }
@@ -89,30 +93,57 @@ pub fn coverage(history: &History) -> Judgement {
     judgement
 }
 
-/// Returns a reason against a pass for each contended group and each producer that the plan should
-/// have hit, but has not.
-pub fn gaps(history: &History, plan: &Plan) -> Vec<String> {
-    let starts = history.services.len() + history.exits.iter().filter(|it| it.code != 0).count();
-    let mut groups = history.groups();
-    groups.retain(|name, group| {
-        let own = || holds(history, group).filter(|it| it.replica.is_some());
+/// The positions that a group still needs each kind of fault at. Empty if it needs any fault.
+pub type Missing = BTreeMap<FaultKind, BTreeSet<Position>>;
+
+/// Returns the groups that need more faults before the run can pass.
+pub fn missing(history: &History, plan: &Plan) -> BTreeMap<GroupName, Missing> {
+    let (starts, mut all) = (history.starts(), BTreeMap::new());
+    for (name, group) in history.groups() {
+        let own = || holds(history, &group).filter(|it| it.replica.is_some());
         // A lock that is taken briefly at startup is gone before a fault can be aimed.
         let is_in_use = own().count() > starts
             || own().any(|it| it.until.unwrap_or(history.now) > it.from + LONG_LIVED);
-        is_in_use
-            && plan.targets(name)
+        let is_spared = is_in_use
+            && plan.targets(&name)
             && group
                 .iter()
                 .any(|it| it.is_contended || it.kind == Kind::Shard)
-            && !is_hit(history, group)
-    });
-    let reason = |group| {
-        format!(
-            "replicas contend for {}, but no fault hit a holder: raise --seconds, or shorten the TTL",
-            names(group)
-        )
+            && !is_hit(history, &group);
+        let comes_again = !history.is_for_start_up(&group);
+        let mut missing = Missing::new();
+        for kind in AT_POSITIONS {
+            let [_, mut untested] = positions(history, &name, &group, kind);
+            untested.retain(|it| comes_again || it.stream.to == Destination::StartUp);
+            if plan.sweeps(kind, name.0 == Kind::Queue) && !untested.is_empty() {
+                missing.insert(kind, untested.into_iter().cloned().collect());
+            }
+        }
+        if is_spared || !missing.is_empty() {
+            all.insert(name, missing);
+        }
+    }
+    all
+}
+
+/// Returns a reason against a pass for each group and each producer that needs more faults.
+pub fn gaps(history: &History, plan: &Plan) -> Vec<String> {
+    let groups = history.groups();
+    let reason = |(name, missing): (GroupName, Missing)| {
+        let group = names(&groups[&name]);
+        let lack = |(kind, positions): (&FaultKind, &BTreeSet<Position>)| {
+            let positions = describe(&positions.iter().collect());
+            format!("no {} before {positions}", kind.name())
+        };
+        let problem = match Vec::from_iter(missing.iter().map(lack)).join(", and ") {
+            _ if missing.is_empty() => {
+                format!("replicas contend for {group}, but no fault hit a holder")
+            }
+            lacks => format!("the run is incomplete, because {group} had {lacks}"),
+        };
+        format!("{problem}: raise --seconds, or shorten the TTL")
     };
-    let reasons = groups.into_values().map(reason);
+    let reasons = missing(history, plan).into_iter().map(reason);
     reasons.chain(producer_gap(history, plan)).collect()
 }
 
@@ -152,7 +183,7 @@ pub fn tested(history: &History) -> Vec<String> {
         let (hit, spared): (Vec<&Resource>, Vec<&Resource>) =
             group.iter().partition(|it| is_hit(history, &[it]));
         let mut line = format!("{}: {counts}", names(hit));
-        for kind in [FaultKind::Pause, FaultKind::Kill] {
+        for kind in AT_POSITIONS {
             for (prefix, positions) in ["", "no "]
                 .iter()
                 .zip(&positions(history, &name, &group, kind))
@@ -162,8 +193,8 @@ pub fn tested(history: &History) -> Vec<String> {
                 }
             }
         }
-        if group.iter().all(|it| it.positions.is_empty()) {
-            line += "\n  no fault between messages: none was traced";
+        if hits_on(history, &name).all(|it| it.position.is_none()) {
+            line += "\n  no fault between messages";
         }
         if !spared.is_empty() {
             line += &format!("\n  no fault on the similar {}", names(spared));
@@ -206,16 +237,13 @@ fn describe(positions: &BTreeSet<&Position>) -> String {
 /// Names the resources and services that the faults have not fully tested, and the keys that were not understood.
 pub fn untested(history: &History) -> Vec<String> {
     let groups = history.groups();
-    let (mut spared, mut uncontested, mut unfinished) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut spared, mut uncontested) = (Vec::new(), Vec::new());
     for (name, group) in &groups {
-        let [tested, untested] = positions(history, name, group, FaultKind::Pause);
         if !is_hit(history, group) {
             spared.push(group[0]);
             continue;
         } else if is_uncontested(history, hits_on(history, name)) {
             uncontested.push(group[0]);
-        } else if history.has_breakpoints && (tested.is_empty() || !untested.is_empty()) {
-            unfinished.push(group[0]);
         }
         spared.extend(
             group
@@ -249,10 +277,6 @@ pub fn untested(history: &History) -> Vec<String> {
         (
             "No other replica took over from a paused holder of",
             names(uncontested),
-        ),
-        (
-            "Pauses did not reach every position in the holds of",
-            names(unfinished),
         ),
         (
             "Not recognized as a lock, because no second replica acquired it:",

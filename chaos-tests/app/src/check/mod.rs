@@ -7,6 +7,7 @@ mod fencing;
 mod jobs;
 pub mod progress;
 pub mod recovery;
+mod work;
 
 use chaos_tests::verdict::Judgement;
 

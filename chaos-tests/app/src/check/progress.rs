@@ -1,13 +1,14 @@
 //! Finds resources that are stuck after the faults. A resource without demand is idle, not stuck.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use baton_recipes_core::run_once;
 use chaos_tests::report::describe::{duration, plural};
 use chaos_tests::verdict::{Judgement, Violation};
 
 use super::checker::PROGRESS;
-use crate::history::{History, Hold, Job, JobState, Kind, Nanos, Resource};
+use super::work::{State, Work};
+use crate::history::{History, Hold, Job, JobState, Kind, LONG_LIVED, Nanos, Resource};
+use crate::target::is_redelivery;
 
 /// Checks the progress since the faults ended at `healed`.
 pub fn check(history: &History, healed: Nanos) -> Judgement {
@@ -23,6 +24,8 @@ pub fn check(history: &History, healed: Nanos) -> Judgement {
         *ready += usize::from(job.state == JobState::Ready && job.pushed < healed);
         *has_finished |= job.state != JobState::Ready && is_recent;
     }
+    let work = Work::of(history);
+    let mut silent = silent_resources(history, &work, healed);
     for (resource, (ready, has_finished)) in history.resources.iter().zip(queues) {
         let Some(last) = history
             .holds_of(resource)
@@ -51,9 +54,22 @@ pub fn check(history: &History, healed: Nanos) -> Judgement {
             }),
             Kind::Shard => (!is_active).then(|| "no running replica owns it".to_owned()),
             Kind::Lock | Kind::Semaphore | Kind::Key => {
-                lock_problem(history, resource, last, is_active, healed)
+                lock_problem(history, &work, resource, last, is_active, healed)
             }
         };
+        let problem = problem.or_else(|| match silent.remove(&last.resource)? {
+            State::Stopped => Some(format!(
+                "{} has acquired it, but no effect was reported",
+                last.holder()
+            )),
+            _ => {
+                judgement.inconclusive.push(format!(
+                    "{resource} is held, but has had no effect since the faults. The application \
+                     is stuck or out of work: give it work for the whole run"
+                ));
+                None
+            }
+        });
         let state = if problem.is_some() {
             "stuck"
         } else if is_active {
@@ -75,8 +91,41 @@ pub fn check(history: &History, healed: Nanos) -> Judgement {
     judgement
 }
 
+/// Returns the resources that are held after `healed`, but whose effects have not resumed.
+fn silent_resources(history: &History, work: &Work<'_>, healed: Nanos) -> BTreeMap<usize, State> {
+    let mut silent = BTreeMap::new();
+    for group in history.groups().values() {
+        if group[0].is_run_once() || history.is_for_start_up(group) {
+            continue;
+        }
+        let holds = || group.iter().flat_map(|it| history.holds_of(it));
+        let resources = Vec::from_iter(BTreeSet::from_iter(holds().map(|it| it.resource)));
+        // The earlier attempt of a job may have done its work.
+        let recent = holds().filter(|it| {
+            it.until.is_none_or(|until| until > healed)
+                && !it.is_orphaned
+                && !is_redelivery(history, it)
+        });
+        if let Some(last) = recent.clone().max_by_key(|it| it.from)
+            && let state @ (State::Stopped | State::Unknown) = work.state(&resources, None)
+        {
+            silent.insert(last.resource, state);
+        }
+        // The work on one shard or election says nothing about a similar one.
+        for hold in recent.filter(|it| it.until.is_none() && it.job.is_none()) {
+            if (hold.from + LONG_LIVED < history.now || group[0].kind == Kind::Shard)
+                && work.state(&[hold.resource], None) == State::Stopped
+            {
+                silent.insert(hold.resource, State::Stopped);
+            }
+        }
+    }
+    silent
+}
+
 fn lock_problem(
     history: &History,
+    work: &Work<'_>,
     lock: &Resource,
     last: &Hold,
     is_active: bool,
@@ -85,8 +134,9 @@ fn lock_problem(
     let holds = || history.holds_of(lock).rev();
     if let Some(holder) = holds().find(|hold| hold.until.is_none()) {
         let was_released = holds().any(|hold| hold.until > Some(healed) && !hold.is_orphaned);
-        let is_stuck =
-            !is_active && lock.waiters > 0 || history.expects_release(lock) && !was_released;
+        let is_leaked =
+            history.expects_release(lock) && !was_released && !work.is_working(holder, healed);
+        let is_stuck = !is_active && lock.waiters > 0 || is_leaked;
         let waiters = plural(lock.waiters, "waiter");
         return is_stuck.then(|| {
             format!(
@@ -124,7 +174,7 @@ pub(super) fn is_abandoned(history: &History, lock: &Resource) -> bool {
     };
     last_holds.len() > 1
         && last_holds.values().all(|hold| hold.is_hit)
-        && !run_once::is_lock(lock.name.as_bytes())
+        && !lock.is_run_once()
         && !has_moved_on()
 }
 

@@ -1,24 +1,22 @@
-//! Finds replicas that are alive, but have stopped asking for a resource since a fault.
+//! Finds replicas that are alive, but have stopped asking for a resource or working on it.
 //!
 //! Silence alone proves nothing: a try-lock leaves no key, and only the leader may need a lock.
 //! A silent replica is therefore a [`Suspect`] until it has had the resource to itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use baton_recipes_core::run_once;
 use chaos_tests::report::describe::{duration, seconds};
 use chaos_tests::verdict::{Judgement, Violation};
 
 use super::checker::RECOVERY;
 use super::progress;
+use super::work::{State, Work};
 use crate::history::{
     Fault, GroupName, History, Hold, JobState, Kind, LONG_LIVED, Nanos, Request, SECOND,
 };
+use crate::target::is_redelivery;
 
-/// Time beyond the TTL within which a restarted cluster deletes the keys of abandoned leases.
-const EXPIRY_DELAY: Nanos = 3 * SECOND;
-
-/// A running replica that is expected to ask for a group of resources again, and has not.
+/// A running replica that is expected to use a group of resources again, and has not.
 #[derive(Debug)]
 pub struct Suspect {
     /// The replica's number.
@@ -31,22 +29,20 @@ pub struct Suspect {
     cause: String,
     /// Whether the replica has ever waited in a queue's line of idle workers.
     waits_for_jobs: bool,
+    /// Whether the replica has asked again, and only its effects are missing.
+    has_asked: bool,
 }
 
 /// The requests of the replicas for one group, oldest first.
 struct Usage<'a> {
     history: &'a History,
     outage: &'a Fault,
+    work: &'a Work<'a>,
     requests: Vec<&'a Request>,
 }
 
 fn end(history: &History, request: &Request) -> Nanos {
     request.until.unwrap_or(history.now)
-}
-
-/// Returns the time after which a key shows a live request, and not a lease that has yet to expire.
-pub fn settled(history: &History, outage: &Fault) -> Nanos {
-    outage.until + history.ttl * SECOND + EXPIRY_DELAY
 }
 
 fn by_group(history: &History) -> BTreeMap<GroupName, Vec<&Request>> {
@@ -56,8 +52,7 @@ fn by_group(history: &History) -> BTreeMap<GroupName, Vec<&Request>> {
     }
     let mut groups = BTreeMap::<_, Vec<_>>::new();
     for (resource, requests) in history.resources.iter().zip(by_resource) {
-        let is_finite = run_once::is_lock(resource.name.as_bytes());
-        if resource.is_understood() && !resource.is_suspended && !is_finite {
+        if resource.is_understood() && !resource.is_suspended && !resource.is_run_once() {
             let group = groups.entry(history.group_of(resource)).or_default();
             group.extend(requests);
         }
@@ -79,12 +74,13 @@ pub fn suspects(history: &History, timeout: Nanos) -> Vec<Suspect> {
     let Some(outage) = history.outage() else {
         return Vec::new();
     };
-    let mut suspects = Vec::new();
+    let (work, mut suspects) = (&Work::of(history), Vec::new());
     for (group, requests) in by_group(history) {
         let replicas: BTreeSet<u8> = requests.iter().filter_map(|it| it.replica).collect();
         let usage = Usage {
             history,
             outage,
+            work,
             requests,
         };
         let suspect = |replica| usage.suspect(replica, &group, timeout);
@@ -103,8 +99,21 @@ impl Usage<'_> {
         let last = *own.iter().max_by_key(|it| end(history, it))?;
         let exits = Vec::from_iter(history.exits.iter().filter(|it| it.replica == replica));
         let is_restarted = exits.last().is_some_and(|it| it.at > last.from);
-        if is_restarted || end(history, last) > settled(history, outage) {
-            return None;
+        let has_asked = end(history, last) > history.settled(outage);
+        let suspect = |cause: &Fault| Suspect {
+            replica,
+            group: group.clone(),
+            resource: last.resource,
+            cause: format!("the {} fault at {}", cause.kind.name(), seconds(cause.from)),
+            waits_for_jobs: own.iter().any(|it| it.is_idle_worker),
+            has_asked,
+        };
+        if is_restarted || has_asked {
+            let resources = Vec::from_iter(self.resources());
+            let is_silent = !is_restarted
+                && exits.iter().all(|it| it.at < outage.from)
+                && self.work.state(&resources, Some(replica)) == State::Stopped;
+            return is_silent.then(|| suspect(outage));
         }
 
         // A lock that each process takes at its start does not come again.
@@ -123,13 +132,11 @@ impl Usage<'_> {
             && progress::is_abandoned(history, &history.resources[last.resource]);
         let is_expected =
             (is_in_use || is_abandoned) && 2 * pause <= timeout && !self.has_moved_on(last, group);
-        is_expected.then(|| Suspect {
-            replica,
-            group: group.clone(),
-            resource: last.resource,
-            cause: format!("the {} fault at {}", cause.kind.name(), seconds(cause.from)),
-            waits_for_jobs: own.iter().any(|it| it.is_idle_worker),
-        })
+        is_expected.then(|| suspect(cause))
+    }
+
+    fn resources(&self) -> BTreeSet<usize> {
+        self.requests.iter().map(|it| it.resource).collect()
     }
 
     /// Returns the last fault that affected the replica during a request.
@@ -166,7 +173,7 @@ impl Usage<'_> {
         } = *self;
         let is_lasting =
             |it: &&Request| it.from + LONG_LIVED < outage.from && end(history, it) > outage.from;
-        let resources: BTreeSet<usize> = self.requests.iter().map(|it| it.resource).collect();
+        let resources = self.resources();
         let holds = resources
             .iter()
             .flat_map(|it| history.holds_of(&history.resources[*it]));
@@ -197,6 +204,18 @@ impl Usage<'_> {
 fn had_chance(history: &History, suspect: &Suspect, timeout: Nanos) -> bool {
     let resource = &history.resources[suspect.resource];
     let is_old = |at: Nanos| at + timeout / 2 < history.now;
+    if suspect.has_asked {
+        let began = history.outage().map_or(0, |it| it.from);
+        let mut holds = (0..history.holds.len()).filter_map(|index| {
+            let hold = &history.holds[index];
+            let is_own = hold.replica == Some(suspect.replica)
+                && hold.from > began
+                && history.group_of_hold(index) == suspect.group;
+            (is_own && !is_redelivery(history, hold)).then_some(hold)
+        });
+        return holds.clone().any(|it| is_old(it.from))
+            && holds.any(|it| !it.until.is_some_and(is_old));
+    }
     if resource.kind == Kind::Queue {
         let mut jobs = history
             .jobs
@@ -224,13 +243,18 @@ pub fn check(history: &History, timeout: Nanos, group: Option<&GroupName>) -> Ju
             Kind::Semaphore => "acquiring",
             Kind::Lock | Kind::Key => "locking or campaigning for",
         };
-        let what = format!(
-            "{} is running, but has stopped {activity} {resource} since {}. It did not try again \
-             in {}, although the cluster was available and no other replica competed",
-            history.replica_name(suspect.replica),
-            suspect.cause,
-            duration(timeout),
-        );
+        let (name, cause) = (history.replica_name(suspect.replica), suspect.cause);
+        let what = match suspect.has_asked {
+            true => format!(
+                "{name} has acquired {resource} again, but has reported no effect since {cause}"
+            ),
+            false => format!(
+                "{name} is running, but has stopped {activity} {resource} since {cause}. It did \
+                 not try again in {}, although the cluster was available and no other replica \
+                 competed",
+                duration(timeout),
+            ),
+        };
         judgement.violated(Violation::new(what).at(history.now));
     }
     judgement

@@ -1,6 +1,7 @@
 //! Locks with other key layouts, and resources that no fault has hit.
 
 use baton_chaos::check::{self, coverage};
+use baton_chaos::fault_kind::FaultKind::Pause;
 use baton_chaos::plan::Plan;
 use serde_json::json;
 
@@ -76,24 +77,32 @@ fn pauses_are_inconclusive_unless_another_replica_takes_over() {
     }
 }
 
-#[test]
-fn a_position_without_a_pause_qualifies_the_pass() {
+/// An election with two positions, of which only the first has had a pause.
+fn partly_paused() -> Scenario {
     let position =
         |number| serde_json::from_value(json!({"to": "sqlite", "number": number})).unwrap();
     let mut run = Scenario::default();
-    run.history.has_breakpoints = true;
     run.join("l", 1);
     run.join("l", 2);
-    run.pause(true, Scenario::expire);
+    run.pause(true, |run| run.history.holds[0].is_hit = true);
     run.history.faults[0].position = Some(position(1));
-    for number in [1, 2] {
-        assert!(coverage::untested(&run.history).is_empty());
-        run.history.resources[0].positions.push(position(number));
-    }
+    run.history.resources[0].positions = vec![position(1), position(2)];
+    run
+}
+
+#[test]
+fn a_run_is_incomplete_until_each_position_has_had_a_kill_and_a_pause() {
     assert_contains(
-        &coverage::untested(&run.history)[0],
-        "did not reach every position",
+        &coverage::gaps(&partly_paused().history, &Plan::new(1, &[]))[0],
+        "`l` had no pause before SQLite transaction 2, and no kill before SQLite transaction 1-2",
     );
+}
+
+#[test]
+fn a_position_needs_only_the_faults_of_the_plan() {
+    let mut run = partly_paused();
+    run.history.resources[0].positions.pop();
+    assert!(coverage::gaps(&run.history, &Plan::new(1, &[Pause])).is_empty());
 }
 
 #[test]

@@ -127,6 +127,21 @@ fn a_kill_lands_between_two_consecutive_writes() {
 }
 
 #[test]
+fn a_kill_lands_between_the_last_write_of_a_task_and_its_completion() {
+    let options = [
+        "--hits=1",
+        "--faults=kill",
+        "--no-explain",
+        "--check=test $(wc -l <migrations) -eq 1",
+    ];
+    let script = r#""$CTL" once task -- sh -c 'echo >>migrations'; sleep 600"#;
+    assert_contains(
+        &Run::start(&options, script).finish(1),
+        "  kill before the step after start-up write 1",
+    );
+}
+
+#[test]
 fn a_kill_lands_between_a_commit_and_its_push() {
     let options = [
         "--hits=1",

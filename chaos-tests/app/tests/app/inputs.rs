@@ -96,6 +96,7 @@ fn a_message_is_classified_by_its_text_and_framing() {
     for (bytes, expected) in [
         (&b"Q\0\0\0\x0bCOMMIT\0"[..], Statement::Write),
         (b"select token from fences", Statement::Read),
+        (b"create table b as select * from a", Statement::Write),
         (b"select fenced_insert(17)", Statement::Other),
         (b"\0\0\x08\x06\x01\0\0\0\0pingdata", Statement::Other),
     ] {

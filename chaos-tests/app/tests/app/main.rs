@@ -6,3 +6,4 @@ mod end_to_end;
 mod inputs;
 mod recovery;
 mod scenario;
+mod work;
