@@ -36,6 +36,6 @@ pub use manage::{
 };
 pub use new_job::{NewJob, OnDuplicate};
 pub use push::Pushed;
-pub(crate) use push_coalescing::BatchedPush;
+pub(crate) use push_coalescing::{BatchedPush, PushCoalescer};
 pub use view::QueueView;
 pub use worker::{ActiveJob, Handling, JobHandler, Settled, Stop, Verdict, Worker};

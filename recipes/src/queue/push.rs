@@ -7,7 +7,6 @@ use super::id::JobId;
 use super::manage::QueueStatus;
 use super::mode::Mode;
 use super::new_job::NewJob;
-use super::push_coalescing::BatchedPush;
 use super::rpc::{Call, is_full, is_refusal};
 use crate::Error;
 use crate::task::run_detached;
@@ -31,7 +30,8 @@ impl Queue {
     ///
     /// A push whose response is lost is retried, and still creates one job, even if that job has already been acknowledged.
     /// Once polled, the push runs in a task: if you drop the future, the job may or may not be pushed. A handle's pushes that share
-    /// a group or a key take effect in the order in which they are first polled.
+    /// a group or a key take effect in the order in which they are first polled. Concurrent pushes
+    /// share requests, and each still has its own result.
     ///
     /// # Errors
     /// [`Error::Full`] if the queue is at its [capacity](Queue::capacity). [`Error::Lost`] if the session had already ended.
@@ -58,25 +58,25 @@ impl Queue {
         let jobs: Vec<NewJob> = jobs.into_iter().map(intercept).collect();
         jobs.iter().try_for_each(NewJob::validate)?;
         let names = jobs.iter().flat_map(|job| order_names(self.name(), job));
-        let order = self.baton.push_order();
-        let mut turn = order.join(names, |previous| BatchedPush::new(self, &jobs, previous));
+        let (order, coalescer) = (self.baton.push_order(), self.baton.push_coalescer());
+        let mut turn = order.join(names, |earlier| coalescer.add(self, &jobs, earlier));
         let queue = self.clone();
         run_detached(async move {
             // Before the turn, so that waiting pushes share one attempt to open a session.
-            let queue = queue.bind().await;
+            let bound = queue.bind().await;
             turn.wait().await;
+            let coalescer = queue.baton.push_coalescer();
             if let Some(batched) = turn.value()
-                && let Some(result) = Box::pin(batched.result(queue.as_ref().ok())).await
+                && let Some(result) = coalescer.result(batched, bound.as_ref().ok()).await
             {
                 return result.map(|pushed| vec![pushed]);
             }
-            let queue = queue?;
+            let queue = bound?;
             let mut pushed = Vec::with_capacity(jobs.len());
             while pushed.len() < jobs.len() {
-                match queue
-                    .push_first(&jobs[pushed.len()..], pushed.is_empty())
-                    .await
-                {
+                // Boxed, so that the task of a batched push stays small.
+                let push = Box::pin(queue.push_first(&jobs[pushed.len()..], pushed.is_empty()));
+                match push.await {
                     Ok(batch) => pushed.extend(batch),
                     Err(error) if pushed.is_empty() => return Err(error),
                     Err(error) => {

@@ -16,7 +16,7 @@ use super::thread::Thread;
 use super::{BatonBuilder, Enclosing, LossReason, Session};
 use crate::Error;
 use crate::deadline::within;
-use crate::queue::BatchedPush;
+use crate::queue::{BatchedPush, PushCoalescer};
 use crate::retry::{Backoff, is_outage, is_session_loss};
 
 /// A process's handle to the cluster. Cheap to clone.
@@ -56,6 +56,7 @@ struct Inner {
     state: watch::Sender<State>,
     /// Orders the pushes of the handle's queues, whichever session they use.
     push_order: CallOrder<BatchedPush>,
+    push_coalescer: PushCoalescer,
     _user: watch::Receiver<()>,
 }
 
@@ -123,6 +124,7 @@ impl Baton {
                 ..State::default()
             }),
             push_order: CallOrder::default(),
+            push_coalescer: PushCoalescer::default(),
         });
         Self { inner }
     }
@@ -236,6 +238,10 @@ impl Baton {
 
     pub(crate) fn push_order(&self) -> &CallOrder<BatchedPush> {
         &self.inner.push_order
+    }
+
+    pub(crate) fn push_coalescer(&self) -> &PushCoalescer {
+        &self.inner.push_coalescer
     }
 
     /// Whether both are clones of one handle.

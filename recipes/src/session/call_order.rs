@@ -29,11 +29,11 @@ impl<T> Default for CallOrder<T> {
 
 impl<T> CallOrder<T> {
     /// Puts a call behind all earlier calls that have one of its names. `value` returns the call's
-    /// value, and gets that of its predecessor if the call waits under exactly one name.
+    /// value, and gets that of its predecessor under each name that has one.
     pub(crate) fn join(
         &self,
         names: impl IntoIterator<Item = String>,
-        value: impl FnOnce(Option<&T>) -> Option<T>,
+        value: impl FnOnce(&[Option<&T>]) -> Option<T>,
     ) -> Turn<T> {
         let call = Arc::new(Call {
             ended: Semaphore::new(0),
@@ -50,8 +50,8 @@ impl<T> CallOrder<T> {
         if latest.len().checked_ilog2() > size.checked_ilog2() {
             latest.retain(|_, call| call.strong_count() > 0);
         }
-        let only = predecessors.first().filter(|_| predecessors.len() == 1);
-        if let Some(value) = value(only.and_then(|it| it.value.get())) {
+        let values: Vec<_> = predecessors.iter().map(|it| it.value.get()).collect();
+        if let Some(value) = value(&values) {
             call.value.get_or_init(|| value);
         }
         Turn { call, predecessors }

@@ -1,5 +1,6 @@
 //! The job features that the portable queue lacks.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use baton_client::{Delete, Put, Refusal, RequestId, v1};
@@ -469,8 +470,30 @@ fn a_denied_push_does_not_fail_those_that_were_combined_with_it() {
         });
         let queue = handle.queue("mail").unwrap();
         let push = |payload: &'static str| queue.push(NewJob::new(payload).group("g"));
-        let (a, denied, b) = tokio::join!(push("a"), push("denied"), push("b"));
-        assert!(a.is_ok() && denied.is_err() && b.is_ok());
+        let (a, denied, b, c) = tokio::join!(push("a"), push("denied"), push("b"), queue.push("c"));
+        assert!(a.is_ok() && denied.is_err() && b.is_ok() && c.is_ok());
+        assert_eq!(queue.len().await.unwrap(), 3);
+    });
+}
+
+#[test]
+fn concurrent_pushes_share_requests_and_get_their_own_ids() {
+    run_test(baton(), async |server| {
+        let (proxy, handle) = server.proxied_handle(HOUR).await;
+        let (queue, requests) = (handle.queue("mail").unwrap(), proxy.count(pushes));
+        let job = |n: u8| match n % 3 {
+            0 => NewJob::new([n]),
+            1 => NewJob::new([n]).key(n.to_string()),
+            _ => NewJob::new([n]).group(n.to_string()),
+        };
+        let ids = futures_util::future::join_all((0..30).map(|n| queue.push(job(n)))).await;
+        assert!(requests.load(Ordering::SeqCst) < ids.len());
+        for job in queue.pop_many(ids.len()).await.unwrap() {
+            assert_eq!(
+                job.id(),
+                ids[usize::from(job.payload()[0])].as_ref().unwrap()
+            );
+        }
     });
 }
 
