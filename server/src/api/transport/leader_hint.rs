@@ -23,11 +23,10 @@ pub(super) struct Pace(Mutex<Option<(u8, Instant)>>);
 impl Pace {
     /// Counts a short call, and returns whether its response should have the hint.
     pub(super) fn count_call(&self) -> bool {
-        let mut window = self.0.lock();
-        let (calls, _) = window.get_or_insert_with(|| (0, Instant::now()));
-        *calls += 1;
-        let full = window.take_if(|(calls, _)| *calls == CALLS);
-        full.is_some_and(|(_, since)| since.elapsed() <= WINDOW)
+        let (mut window, now) = (self.0.lock(), Instant::now());
+        window.take_if(|(_, since)| now - *since > WINDOW);
+        window.get_or_insert((0, now)).0 += 1;
+        window.take_if(|(calls, _)| *calls == CALLS).is_some()
     }
 }
 
