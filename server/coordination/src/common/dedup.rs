@@ -98,10 +98,23 @@ impl Coordinator {
     }
 
     /// Like [`deduplicate`](Self::deduplicate), but `replay` builds the response of a retry from the remembered result.
-    pub async fn deduplicate_with<A>(
+    pub fn deduplicate_with<A>(
         &self,
         caller: &Caller,
         replay: impl Fn(Remembered) -> Option<A>,
+        work: impl Future<Output = Result<A, RpcError>>,
+    ) -> impl Future<Output = Result<A, RpcError>> {
+        self.deduplicate_write(caller, replay, |_| false, work)
+    }
+
+    /// Like [`deduplicate_with`](Self::deduplicate_with). `is_committed` tells whether a response is
+    /// the result of the call's own write. That proves a first attempt, because the state machine
+    /// refuses the write of a retry.
+    pub(crate) async fn deduplicate_write<A>(
+        &self,
+        caller: &Caller,
+        replay: impl Fn(Remembered) -> Option<A>,
+        is_committed: fn(&A) -> bool,
         work: impl Future<Output = Result<A, RpcError>>,
     ) -> Result<A, RpcError> {
         if caller.retry_id.is_empty() {
@@ -118,6 +131,9 @@ impl Coordinator {
         // This member may only now have applied the first attempt. If so, whatever `work` found, such as a deleted job, is
         // the effect of that attempt.
         let response = work.await;
+        if response.as_ref().is_ok_and(is_committed) {
+            return response;
+        }
         match first() {
             Ok(Some(first)) => Ok(first),
             Err(error) if response.is_err() => Err(error),

@@ -249,7 +249,7 @@ impl Queue {
             Ok(self.step(coordinator, caller, step, &()).await?.result)
         };
         coordinator
-            .deduplicate_with(caller, step_result, work)
+            .deduplicate_write(caller, step_result, |_| true, work)
             .await
     }
 }

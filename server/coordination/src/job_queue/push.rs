@@ -140,7 +140,8 @@ impl Queue {
             let len = self.part_len(coordinator, &caller, rest);
             // Pinned here, so that the call has space for it only once.
             let work = pin!(self.push_part(coordinator, &caller, rest, len, admission));
-            let outcome = coordinator.deduplicate_with(&caller, |first| replay(first, rest), work);
+            let replay = |first| replay(first, rest);
+            let outcome = coordinator.deduplicate_write(&caller, replay, Option::is_some, work);
             match outcome
                 .await
                 .and_then(|part| part.ok_or(RpcError::QueueFull))
