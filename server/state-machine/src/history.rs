@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 
-use crate::arena::Arena;
 use crate::index::visit;
 use crate::key_range::KeyRange;
 use crate::{EventKind, Rev, State};
@@ -20,6 +19,13 @@ pub struct PastEvent {
     pub prev: Option<Rev>,
 }
 
+impl PastEvent {
+    /// Returns the memory that the event uses.
+    pub fn memory(&self) -> usize {
+        size_of::<Self>() + self.key.len()
+    }
+}
+
 /// An incremental scan for the changes to a key range between two revisions.
 #[derive(Debug)]
 pub struct HistoryScan {
@@ -29,7 +35,10 @@ pub struct HistoryScan {
     compact_revision: i64,
     after: Option<Bytes>,
     found: Vec<PastEvent>,
-    copies: Arena,
+    /// Memory of `found`.
+    bytes: usize,
+    bytes_max: usize,
+    has_overflowed: bool,
 }
 
 impl State {
@@ -50,8 +59,27 @@ impl HistoryScan {
             compact_revision,
             after: None,
             found: Vec::new(),
-            copies: Arena::default(),
+            bytes: 0,
+            bytes_max: usize::MAX,
+            has_overflowed: false,
         }
+    }
+
+    /// Makes the scan [end](Self::last_revision) early if its events exceed `bytes_max`. The first
+    /// revision is kept whatever its size.
+    #[must_use]
+    pub fn limited_to(self, bytes_max: usize) -> Self {
+        Self { bytes_max, ..self }
+    }
+
+    /// Whether the events have exceeded the limit.
+    pub fn has_overflowed(&self) -> bool {
+        self.has_overflowed
+    }
+
+    /// Returns the last revision that the scan covers.
+    pub fn last_revision(&self) -> i64 {
+        self.to
     }
 
     /// Returns the lowest revision that the scan reads. Compaction must preserve it until the events and their previous
@@ -72,7 +100,6 @@ impl HistoryScan {
             // `visible` is the newest change of an earlier revision; `before` is the preceding change of any revision.
             let mut visible = earlier.before;
             let mut before = visible;
-            let mut copied: Option<Bytes> = None;
             for (change, _) in entry.changes_from(earlier.at) {
                 if change.main > self.to {
                     break;
@@ -87,21 +114,33 @@ impl HistoryScan {
                 let prev = visible.filter(|prev| {
                     !is_creation && !prev.is_tombstone() && change.main > self.compact_revision
                 });
-                self.found.push(PastEvent {
+                self.push(PastEvent {
                     rev: change.rev(),
                     kind: if change.is_tombstone() {
                         EventKind::Delete
                     } else {
                         EventKind::Put
                     },
-                    key: copied
-                        .get_or_insert_with(|| self.copies.of(entry.key()))
-                        .clone(),
+                    key: Bytes::copy_from_slice(entry.key()),
                     prev: prev.map(|prev| prev.rev()),
                 });
             }
         });
         self.after.is_none()
+    }
+
+    /// Adds an event, and drops the later half of the events if they exceed the limit.
+    fn push(&mut self, event: PastEvent) {
+        self.bytes += event.memory();
+        self.found.push(event);
+        self.has_overflowed |= self.bytes > self.bytes_max;
+        while self.bytes > self.bytes_max && self.to > self.from {
+            let middle = self.found.len() / 2;
+            let (_, median, _) = self.found.select_nth_unstable_by_key(middle, |it| it.rev);
+            self.to = self.from.max(median.rev.main - 1);
+            self.found.retain(|event| event.rev.main <= self.to);
+            self.bytes = self.found.iter().map(PastEvent::memory).sum();
+        }
     }
 
     /// The events in the order they happened.

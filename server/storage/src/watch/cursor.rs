@@ -1,31 +1,30 @@
 //! A watcher's position in the MVCC history, and the reading of its next batch of events.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use baton_proto::mvccpb::KeyValue;
-use baton_state_machine::{Archive, EventKind, HistoryScan, KeyRange, PastEvent};
+use baton_state_machine::{Archive, EventKind, KeyRange};
 use batond_base::chaos::{Point, reach};
 use batond_base::state_lock::StateLock;
 use batond_base::time_slice::TimeSlice;
 use bytes::Bytes;
 
+use super::backlog::{Backlog, Scanned};
 use super::history::History;
 use super::hub::{Due, Registered, Watcher};
 use super::ring::{FindPair, Recorded, encode_event};
-use crate::compactor::{Pin, ReadPins};
+use crate::compactor::ReadPins;
 
 /// Maximum number of revisions per read of the ring, and per batch that [`Cursor::read`] returns.
 const REVISIONS_MAX: usize = 1000;
 /// Default soft limit on a batch's size in bytes. A revision is never split.
 pub const BATCH_BYTES: usize = 1 << 20;
-/// Maximum number of revisions that one scan covers, at about 80 bytes per event. Large, because every scan visits all keys.
-const SCAN_REVISIONS: i64 = 1_000_000;
+/// Polling interval of a watcher that waits for memory.
+pub const MEMORY_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Number of previous values read between yields. Each may need a read from a slow disk.
 const READ_MAX: usize = 16;
-/// Number of keys visited per acquisition of the state's lock.
-const SCAN_KEYS: usize = 512;
 /// Maximum number of retries when a snapshot or a compaction removes values during a read.
 const TORN_MAX: u32 = 5;
 
@@ -84,6 +83,9 @@ impl Batch {
     }
 }
 
+/// Other watchers use the memory that a read needs.
+struct NoRoom;
+
 /// A watcher's read position. Revisions before `next` were sent or do not match, and `next..=to` remains to be read. The hub
 /// announces any matches after `to`.
 #[derive(Debug)]
@@ -94,9 +96,10 @@ pub struct Cursor {
     compacted_before: i64,
     next: i64,
     to: i64,
-    /// The unsent results of a history scan: all matching events from `next` to `backlog_to`.
-    backlog: VecDeque<PastEvent>,
-    backlog_to: i64,
+    /// The result of a history scan, with all matching events from `next` to the given revision.
+    backlog: Option<(Backlog, i64)>,
+    /// The replay has outgrown a short backlog.
+    is_long: bool,
     torn: u32,
     batch_bytes: usize,
 }
@@ -112,8 +115,8 @@ impl Cursor {
             compacted_before: compact_revision,
             next: from,
             to,
-            backlog: VecDeque::new(),
-            backlog_to: 0,
+            backlog: None,
+            is_long: false,
             torn: 0,
             batch_bytes: BATCH_BYTES,
         }
@@ -137,7 +140,6 @@ impl Cursor {
     /// Takes back the last batch. `next` is the [position](Self::next) before that was read.
     pub fn rewind(&mut self, next: i64) {
         self.next = next;
-        self.backlog = VecDeque::new();
     }
 
     /// Extends the cursor by an interval that the hub announced.
@@ -145,27 +147,45 @@ impl Cursor {
         if self.is_caught_up() {
             // Skip ahead: nothing matches between the previous interval and this one.
             self.next = self.next.max(due.first);
+            self.is_long = false;
         }
         self.to = self.to.max(due.last);
     }
 
     /// Reads the next batch of events. The batch's size is bounded, and long reads yield to other tasks.
     pub async fn read(&mut self, watcher: &Watcher, source: Source<'_>) -> Read {
+        loop {
+            match self.try_read(watcher, source, |_| true).await {
+                Some(read) => return read,
+                None => tokio::time::sleep(MEMORY_POLL_INTERVAL).await,
+            }
+        }
+    }
+
+    /// Like [`read`](Self::read), but returns `None` if it has to wait for memory. `charge` is
+    /// asked for the size of a batch that outgrows its limit within a revision from the state store.
+    pub async fn try_read(
+        &mut self,
+        watcher: &Watcher,
+        source: Source<'_>,
+        mut charge: impl FnMut(usize) -> bool,
+    ) -> Option<Read> {
         while !self.is_caught_up() {
             let ring = source.history.ring();
-            let read = if !self.backlog.is_empty() {
-                self.read_backlog(source).await
+            let read = if let Some((backlog, to)) = self.backlog.take() {
+                self.read_backlog(backlog, to, source, &mut charge).await
             } else if let Some(recorded) = ring.read(self.next, self.to, REVISIONS_MAX) {
-                self.read_recorded(watcher, &recorded, source.history).await
+                let read = self.read_recorded(watcher, &recorded, source.history);
+                read.await.map(Ok)
             } else {
                 self.scan(watcher, source).await
             };
             match read {
-                Some(read) => return read,
+                Some(read) => return read.ok(),
                 None => tokio::task::consume_budget().await,
             }
         }
-        Read::CaughtUp
+        Some(Read::CaughtUp)
     }
 
     async fn read_recorded(
@@ -200,69 +220,87 @@ impl Cursor {
         (!batch.events.is_empty()).then_some(Read::Events(batch))
     }
 
-    /// Scans the index for matching events that the ring has evicted, and queues them in the backlog.
-    async fn scan(&mut self, watcher: &Watcher, source: Source<'_>) -> Option<Read> {
+    /// Scans the index for matching events that the ring has evicted, and keeps them as the backlog.
+    async fn scan(
+        &mut self,
+        watcher: &Watcher,
+        source: Source<'_>,
+    ) -> Option<Result<Read, NoRoom>> {
         reach(Point::WatchScan).await;
         source.state.loaded().require(self.next - 1).await;
-        let ring = source.history.ring();
-        let to = (ring.first() - 1)
-            .min(self.to)
-            .min(self.next.saturating_add(SCAN_REVISIONS))
-            .max(self.next);
+        let (ring, backlogs) = (source.history.ring(), &source.history.backlogs);
+        let to = (ring.first() - 1).min(self.to).max(self.next);
         let (key, range_end) = watcher.spec().keys.bounds();
         let range = KeyRange::new(key, range_end);
-        let begun = {
+        let (scan, _pin, generation) = {
             let state = source.state.read();
             let compact_revision = state.compact_revision();
             if self.next < compact_revision {
-                return Some(Read::Compacted { compact_revision });
+                return Some(Ok(Read::Compacted { compact_revision }));
             }
             let scan = state.begin_history(&range, self.next, to);
             let pin = source.pins.pin(scan.oldest());
             (scan, pin, ring.generation())
         };
-        let (mut scan, _pin, generation): (HistoryScan, Pin, u64) = begun;
-        while !scan.step(&source.state.read(), SCAN_KEYS) {
-            tokio::task::yield_now().await;
-        }
-        if ring.generation() != generation {
+        let backlog = match self.is_long {
+            true => backlogs.try_long(scan),
+            false => Some(backlogs.short(scan)),
+        };
+        let Some(backlog) = backlog else {
+            return Some(Err(NoRoom));
+        };
+        loop {
+            let scanned = backlog.scan(source.state.read(), watcher.spec());
+            match scanned.filter(|_| ring.generation() == generation) {
+                Some(Scanned::Partly) => {
+                    tokio::task::yield_now().await;
+                    continue;
+                }
+                Some(Scanned::Through(to)) => self.backlog = Some((backlog, to)),
+                Some(Scanned::TooLong) => self.is_long = true,
+                None => {}
+            }
             return None;
         }
-        self.backlog = scan.finish().into();
-        self.backlog
-            .retain(|event| watcher.spec().wants_kind(event.kind));
-        self.backlog_to = to;
-        if self.backlog.is_empty() {
-            self.next = to + 1;
-        }
-        None
     }
 
     /// Reads the values of events found by a scan. It pins no revision, because a client that stops
     /// reading could then hold back compaction. A value that is removed meanwhile tears the view.
-    async fn read_backlog(&mut self, source: Source<'_>) -> Option<Read> {
+    async fn read_backlog(
+        &mut self,
+        backlog: Backlog,
+        to: i64,
+        source: Source<'_>,
+        mut charge: impl FnMut(usize) -> bool,
+    ) -> Option<Result<Read, NoRoom>> {
         let compact_revision = source.state.read().compact_revision();
-        if self.backlog.front()?.rev.main < compact_revision {
-            return Some(Read::Compacted { compact_revision });
-        }
+        let unread = backlog.since(self.next)?;
         // A short replay, such as that of a lock's waiter, does not queue.
-        let takes_turns = self.backlog.len() > READ_MAX;
+        let takes_turns = unread.len() > READ_MAX;
+        let is_first_batch = unread.start == 0;
         let mut turn = TimeSlice::default();
         let view = source.history.view();
         let mut batch = Batch::default();
-        let mut read = 0;
-        for event in &self.backlog {
+        let mut last = to;
+        for index in unread {
+            let event = backlog.event(index, is_first_batch)?;
+            if event.rev.main < compact_revision {
+                return Some(Ok(Read::Compacted { compact_revision }));
+            }
             if event.rev.main != batch.last && batch.is_full(self.batch_bytes) {
+                last = batch.last;
                 break;
+            }
+            if batch.bytes >= self.batch_bytes && !charge(batch.bytes) {
+                return Some(Err(NoRoom));
             }
             if takes_turns && turn.is_over() {
                 turn = source.history.replay_turns.next().await;
             }
-            read += 1;
             let kv = match event.kind {
                 EventKind::Put => view.read(event.rev),
                 EventKind::Delete => KeyValue {
-                    key: event.key.clone(),
+                    key: event.key,
                     mod_revision: event.rev.main,
                     ..KeyValue::default()
                 },
@@ -275,16 +313,16 @@ impl Cursor {
             batch.push(event.rev.main, encode_event(event.kind, &kv, prev.as_ref()));
         }
         if view.torn() {
-            self.backlog.clear();
             self.torn += 1;
-            return (self.torn > TORN_MAX).then_some(Read::Lost);
+            return (self.torn > TORN_MAX).then_some(Ok(Read::Lost));
         }
         self.torn = 0;
-        self.backlog.drain(..read);
-        self.next = match self.backlog.front() {
-            Some(_) => batch.last + 1,
-            None => self.backlog_to + 1,
-        };
-        Some(Read::Events(batch))
+        self.next = last + 1;
+        if last < to {
+            // A short backlog has no reservation, so it must not outlast the read.
+            self.backlog = self.is_long.then_some((backlog, to));
+            self.is_long = true;
+        }
+        (!batch.events.is_empty()).then_some(Ok(Read::Events(batch)))
     }
 }

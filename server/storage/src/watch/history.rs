@@ -7,11 +7,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use baton_proto::mvccpb::KeyValue;
 use baton_state_machine::{Archive, EventKind, Rev};
+use batond_base::memory;
 use bytes::Bytes;
 use prost::Message;
 
+use super::backlog::Backlogs;
 use super::replay_turns::ReplayTurns;
 use super::ring::Ring;
+
+/// Memory for the backlogs of all replays, unless that exceeds a 16th of the memory limit.
+const BACKLOG_BYTES: u64 = 256 << 20;
 
 /// Reads one row of the revision table of the state store.
 pub type ReadRow = Box<dyn Fn(&[u8]) -> io::Result<Option<Bytes>> + Send + Sync>;
@@ -23,6 +28,7 @@ pub struct History {
     ring: Arc<Ring>,
     read_row: ReadRow,
     pub(super) replay_turns: ReplayTurns,
+    pub(super) backlogs: Backlogs,
 }
 
 impl fmt::Debug for History {
@@ -38,6 +44,7 @@ impl History {
             ring,
             read_row,
             replay_turns: ReplayTurns::default(),
+            backlogs: Backlogs::new(memory::share(16, BACKLOG_BYTES) as usize),
         }
     }
 

@@ -11,6 +11,7 @@
 //! The [`ring`] caches recent revisions, [`history`] looks up older ones, the [`hub`] matches changes to watchers, and a [`cursor`]
 //! tracks what a watcher has been sent. Watchers have no event buffers: a slow watcher is just a cursor that lags.
 
+mod backlog;
 pub(crate) mod cursor;
 pub(crate) mod history;
 pub(crate) mod hub;
@@ -19,7 +20,7 @@ mod replay_turns;
 pub mod ring;
 mod tap;
 
-pub use cursor::{BATCH_BYTES, Batch, Cursor, Read, Source};
+pub use cursor::{BATCH_BYTES, Batch, Cursor, MEMORY_POLL_INTERVAL, Read, Source};
 pub use history::{History, HistoryView};
 pub use hub::{Due, Mailbox, Registered, WatchHub, Watched, Watcher, WatcherSpec};
 pub use ring::{Recorded, Ring};

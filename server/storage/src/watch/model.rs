@@ -9,6 +9,7 @@ use baton_proto::etcdserverpb::{
 };
 use baton_proto::log::{Command, command::Op};
 use baton_proto::mvccpb;
+use baton_recipes_core::txn;
 use baton_state_machine::{
     CompactCursor, Event, EventKind, Loading, RevisionEvents, RowChange, State, Table,
     ValueCacheLimits,
@@ -22,6 +23,7 @@ use prost::Message;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
+use super::backlog::{Backlogs, TURN};
 use super::ring::RingLimits;
 use super::*;
 use crate::compactor::ReadPins;
@@ -67,15 +69,26 @@ impl Member {
                 Ok(rows.lock().get(&key).cloned())
             }
         };
+        let mut history = History::new(Arc::clone(&ring), Box::new(read));
+        // A scan has room for about ten events.
+        history.backlogs = Backlogs::new(3000);
         Self {
             state: StateLock::new(state),
-            hub: WatchHub::new(Arc::clone(&ring), 1),
-            history: History::new(ring, Box::new(read)),
+            hub: WatchHub::new(ring, 1),
+            history,
             pins: Arc::default(),
             rows,
             unflushed: Vec::new(),
             unpublished: Vec::new(),
             removing: CompactCursor::new(),
+        }
+    }
+
+    fn source(&self) -> Source<'_> {
+        Source {
+            state: &self.state,
+            history: &self.history,
+            pins: &self.pins,
         }
     }
 
@@ -306,12 +319,8 @@ async fn poll_client(
         }
         client.cursor.announce(due);
     }
-    let source = Source {
-        state: &member.state,
-        history: &member.history,
-        pins: &member.pins,
-    };
-    match client.cursor.read(&client.watcher, source).await {
+    client.cursor.limit_batches(rng.random_range(1..200));
+    match client.cursor.read(&client.watcher, member.source()).await {
         Read::Events(batch) => {
             let compacted = member.state.read().compact_revision();
             client.receive(&batch, model, compacted)?;
@@ -421,7 +430,7 @@ async fn run(seed: u64, planted: Planted) -> Result<usize, String> {
     Ok(sent)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn every_watcher_gets_each_event_once_in_order_or_is_cancelled_by_compaction() {
     let mut sent = 0;
     for seed in 0..40 {
@@ -432,7 +441,7 @@ async fn every_watcher_gets_each_event_once_in_order_or_is_cancelled_by_compacti
     assert!(sent > 3_000, "only {sent} batches were sent");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_model_detects_a_lost_announcement() {
     let mut detected = 0;
     for seed in 0..20 {
@@ -441,7 +450,7 @@ async fn the_model_detects_a_lost_announcement() {
     assert!(detected > 10, "detected in {detected} of 20 runs");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_model_detects_a_duplicate_batch() {
     let mut detected = 0;
     for seed in 0..20 {
@@ -453,6 +462,7 @@ async fn the_model_detects_a_duplicate_batch() {
 /// Returns a member whose ring has evicted most of the 100 revisions of one key.
 fn member_with_history() -> Member {
     let mut member = Member::new(State::new());
+    member.history.backlogs = Backlogs::new(1 << 20);
     for _ in 0..100 {
         member.apply(Op::Put(PutRequest {
             key: "k".into(),
@@ -464,21 +474,77 @@ fn member_with_history() -> Member {
     member
 }
 
-async fn replay(member: &Member) -> Read {
+fn watch_from(member: &Member, start_revision: i64) -> (Watcher, Cursor) {
     let spec = WatcherSpec {
-        keys: Watched::new("k".into(), Bytes::new()).unwrap(),
-        start_revision: 1,
+        keys: Watched::new("k".into(), "l".into()).unwrap(),
+        start_revision,
         no_put: false,
         no_delete: false,
     };
     let revision = member.state.read().revision();
     let watcher = member.hub.register(spec, revision, &Mailbox::new());
-    let source = Source {
-        state: &member.state,
-        history: &member.history,
-        pins: &member.pins,
-    };
-    Cursor::new(&watcher, true, -1).read(&watcher, source).await
+    let cursor = Cursor::new(&watcher, true, -1);
+    (watcher, cursor)
+}
+
+async fn replay(member: &Member) -> Read {
+    let (watcher, mut cursor) = watch_from(member, 1);
+    cursor.read(&watcher, member.source()).await
+}
+
+/// Returns a member, and replays that have read one event each and fill its budget for backlogs.
+async fn member_with_stalled_replays() -> (Member, Vec<Cursor>) {
+    let mut member = member_with_history();
+    member.history.backlogs = Backlogs::new(3000);
+    let mut stalled = Vec::new();
+    loop {
+        let (watcher, mut cursor) = watch_from(&member, 1);
+        cursor.limit_batches(1);
+        if cursor
+            .try_read(&watcher, member.source(), |_| true)
+            .await
+            .is_none()
+        {
+            return (member, stalled);
+        }
+        stalled.push(cursor);
+        assert!(stalled.len() < 10, "no replay had to wait");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn stalled_replays_delay_a_long_replay_by_one_turn() {
+    let (member, _stalled) = member_with_stalled_replays().await;
+    let read = tokio::time::timeout(2 * TURN, replay(&member)).await;
+    assert!(matches!(read, Ok(Read::Events(_))), "{read:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn stalled_replays_do_not_delay_a_short_replay() {
+    let (member, _stalled) = member_with_stalled_replays().await;
+    let (watcher, mut cursor) = watch_from(&member, member.history.ring().first() - 2);
+    let read = cursor.try_read(&watcher, member.source(), |_| true).await;
+    assert!(matches!(read, Some(Read::Events(_))), "{read:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_revision_is_postponed_once_it_outgrows_its_charge() {
+    let mut member = Member::new(State::new());
+    let put = |key: &'static str| txn::put(&key.into(), Bytes::new(), 0);
+    for _ in 0..20 {
+        member.apply(Op::Txn(txn::when(Vec::new(), vec![put("k"), put("k2")])));
+        member.hub.publish(&std::mem::take(&mut member.unpublished));
+        member.flush(1);
+    }
+    let (watcher, mut cursor) = watch_from(&member, 1);
+    cursor.limit_batches(1);
+    let read = cursor.try_read(&watcher, member.source(), |_| false).await;
+    assert!(read.is_none(), "{read:?}");
+    let read = cursor.read(&watcher, member.source()).await;
+    assert!(
+        matches!(&read, Read::Events(batch) if (batch.last, batch.events.len()) == (2, 2)),
+        "{read:?}"
+    );
 }
 
 #[tokio::test(start_paused = true)]

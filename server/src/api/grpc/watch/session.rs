@@ -31,7 +31,8 @@ use batond_coordination::rpc::error::RpcError;
 use batond_coordination::rpc::header;
 use batond_replication::core::Core;
 use batond_storage::watch::{
-    BATCH_BYTES, Batch, Cursor, Due, Mailbox, Read, Watched, Watcher, WatcherSpec,
+    BATCH_BYTES, Batch, Cursor, Due, MEMORY_POLL_INTERVAL, Mailbox, Read, Watched, Watcher,
+    WatcherSpec,
 };
 use futures_util::FutureExt;
 use metrics::{Counter, counter, gauge};
@@ -54,8 +55,6 @@ const PUBLISH_POLL_INTERVAL: Duration = Duration::from_millis(1);
 const MANY_WATCHERS: usize = 100;
 /// Size of a batch while there is no memory for large ones. Small events thus never wait.
 const SMALL_BATCH_BYTES: usize = BRIEF_BYTES as usize / 4;
-/// Polling interval of a watcher that waits for memory.
-const MEMORY_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 const DUPLICATE_ID: &str = "mvcc: duplicate watch ID provided on the WatchStream";
 const EMPTY_RANGE: &str = "mvcc: watcher range is empty";
@@ -125,6 +124,8 @@ pub(super) struct Session {
     next_id: i64,
     /// Watchers with unread events, without duplicates.
     behind: VecDeque<i64>,
+    /// Number of consecutive watchers that have found no memory.
+    postponed: usize,
     outbox: VecDeque<Frame>,
     /// Covers the last batch until the connection asks for the response after it.
     memory: StreamCharge,
@@ -185,6 +186,7 @@ impl Session {
             ids: BTreeMap::new(),
             next_id: 0,
             behind: VecDeque::new(),
+            postponed: 0,
             outbox: VecDeque::new(),
             memory,
             batches_since_input: 0,
@@ -537,8 +539,7 @@ impl Session {
         };
         let is_starved = |(at, length)| at == position && !StreamCharge::has_room_for(length);
         if !has_room && watch.starved_at.is_some_and(is_starved) {
-            self.behind.push_back(watch_id);
-            tokio::time::sleep(MEMORY_POLL_INTERVAL).await;
+            self.postpone(watch_id).await;
             return Ok(());
         }
         watch.cursor.limit_batches(match has_room {
@@ -546,11 +547,21 @@ impl Session {
             false => SMALL_BATCH_BYTES,
         });
         let source = core.watch_source();
-        match watch.cursor.read(&watch.watcher, source).await {
-            Read::Events(batch) if !self.memory.try_resize(batch.bytes) => {
+        let mut charge = |length| {
+            let fits = self.memory.try_resize(length);
+            // After a full-size batch, a small one may still fit.
+            watch.starved_at = (!fits && !has_room).then_some((position, length));
+            fits
+        };
+        let read = watch.cursor.try_read(&watch.watcher, source, &mut charge);
+        let Some(read) = read.await else {
+            self.postpone(watch_id).await;
+            return Ok(());
+        };
+        self.postponed = 0;
+        match read {
+            Read::Events(batch) if !charge(batch.bytes) => {
                 watch.cursor.rewind(position);
-                // After a full-size batch, a small one may still fit.
-                watch.starved_at = (!has_room).then_some((position, batch.bytes));
                 self.behind.push_back(watch_id);
             }
             Read::Events(batch) => {
@@ -570,6 +581,18 @@ impl Session {
             Read::Lost => return Err(RpcError::HistoryLost),
         }
         Ok(())
+    }
+
+    /// Requeues a watcher that has found no memory. Sleeps only once all lagging watchers have
+    /// tried, because one of them may hold the memory that the others wait for.
+    async fn postpone(&mut self, watch_id: i64) {
+        self.memory.clear();
+        self.behind.push_back(watch_id);
+        self.postponed += 1;
+        if self.postponed >= self.behind.len() {
+            self.postponed = 0;
+            tokio::time::sleep(MEMORY_POLL_INTERVAL).await;
+        }
     }
 
     fn send(&mut self, watch_id: i64, batch: Batch) {
