@@ -81,6 +81,8 @@ const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 /// h2 lets unread small messages use half of this window, counting each as 256 bytes, and closes the connection as a flood beyond
 /// that. A client that renews 100,000 leases or opens as many watches sends that many small messages at once.
 const CONNECTION_WINDOW_BYTES: u32 = 256 << 20;
+/// Unsent data per stream, as in grpc-go. It is not charged, and hyper would allow 400 KiB.
+const SEND_BUFFER_BYTES: usize = 64 << 10;
 /// High enough that canceling many calls at once is not mistaken for a rapid reset attack.
 const RESET_STREAMS_PENDING_MAX: usize = 4096;
 /// Number of streams that h2 may reset for late or malformed frames before it closes the connection
@@ -273,6 +275,7 @@ where
         .timer(TokioTimer::new())
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .max_send_buf_size(SEND_BUFFER_BYTES)
         .max_concurrent_streams(limits.streams)
         .max_pending_accept_reset_streams(RESET_STREAMS_PENDING_MAX)
         .max_local_error_reset_streams(STREAM_ERRORS_MAX)
