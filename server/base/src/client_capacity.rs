@@ -55,6 +55,11 @@ impl Charge {
         CLIENT_BYTES.fetch_add(bytes, Relaxed);
         Self(bytes)
     }
+
+    /// Returns the number of bytes that are counted.
+    pub fn bytes(&self) -> u64 {
+        self.0
+    }
 }
 
 impl Drop for Charge {
@@ -72,7 +77,8 @@ pub enum Demand {
     Stream,
     /// An etcd `Watch` stream, or one of its first watchers.
     Watch,
-    /// A further watcher of a stream that has many. A leak must leave room for sessions.
+    /// A further watcher of a stream that has many, or a stream's copy of a large directory. These
+    /// must leave room for sessions.
     ManyWatchers,
     /// A connection. The listeners check the descriptor limit themselves.
     Connection,

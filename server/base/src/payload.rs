@@ -104,6 +104,11 @@ impl ResponseCharge {
         Self(bytes)
     }
 
+    /// Whether a response of `length` would have room now.
+    pub fn has_room_for(length: usize) -> bool {
+        RESPONSE_BYTES.load(Relaxed) + response_bytes(length) <= response_share_now()
+    }
+
     /// Covers a response of `length`. Responses may use two thirds of the free budget, minus the
     /// requests and stream messages in flight.
     ///
@@ -114,7 +119,7 @@ impl ResponseCharge {
             return Ok(());
         }
         check_response(length)?;
-        let max = response_share(REQUEST_BYTES.load(Relaxed) + STREAM_BYTES.load(Relaxed));
+        let max = response_share_now();
         if try_grow(&RESPONSE_BYTES, &mut self.0, response_bytes(length), max) {
             return Ok(());
         }
@@ -284,6 +289,10 @@ fn stream_share_for(length: usize) -> u64 {
         true => share + share / 4,
         false => share,
     }
+}
+
+fn response_share_now() -> u64 {
+    response_share(REQUEST_BYTES.load(Relaxed) + STREAM_BYTES.load(Relaxed))
 }
 
 fn response_share(other_bytes: u64) -> u64 {

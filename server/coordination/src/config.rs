@@ -1,17 +1,23 @@
 //! The Follow RPC: streams all values under a small prefix, and again after each change.
 
+use std::time::Duration;
+
 use baton_proto::etcdserverpb::RangeRequest;
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
 use baton_recipes_core::config::{FOLLOW_BYTES_MAX, FOLLOW_KEYS_MAX, setting};
 use baton_recipes_core::txn;
 use baton_state_machine::KeyRange;
+use batond_base::payload::ResponseCharge;
 use batond_replication::core::scan;
 use tokio::time::timeout;
 
 use super::common::ChangeListener;
 use super::{Coordinator, KEEPALIVE_INTERVAL, Responses};
 use crate::rpc::error::RpcError;
+
+/// Maximum time for which a queued snapshot is charged. A stalled client must not keep the charge.
+const QUEUED_CHARGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Streams snapshots until the client disconnects.
 pub async fn follow(
@@ -44,12 +50,17 @@ pub async fn follow(
         if found.more || bytes > FOLLOW_BYTES_MAX {
             return Err(RpcError::FollowLimitExceeded);
         }
+        // A change wakes all followers, and they may all read before any connection takes a snapshot.
+        let mut queued = ResponseCharge::default();
+        queued.grow_to(bytes)?;
         let settings = found.kvs.iter().filter_map(|kv| setting(prefix, kv));
         let values = settings
             .map(|(name, value)| (name.to_owned(), value.to_owned()))
             .collect();
         drop(found);
         permit.send(Ok(pb::FollowResponse { values, revision }));
+        let _ = timeout(QUEUED_CHARGE_TIMEOUT, responses.reserve()).await;
+        drop(queued);
         // On a timeout, the same snapshot serves as a keepalive.
         let _ = timeout(KEEPALIVE_INTERVAL, changes.next()).await;
     }

@@ -18,6 +18,7 @@ impl State {
     /// Returns the maximum number of operations of `op` that return pairs.
     pub fn reads_of(op: &Op) -> usize {
         match op {
+            Op::Put(put) => usize::from(put.prev_kv),
             Op::DeleteRange(delete) => usize::from(delete.prev_kv),
             Op::Txn(txn) => reads_of_txn(txn),
             _ => 0,
@@ -33,6 +34,7 @@ impl State {
     /// transaction, and stops counting at `limit`.
     pub fn response_bytes(&self, op: &Op, limit: u64) -> u64 {
         match op {
+            Op::Put(put) => self.replaced_bytes(put),
             Op::DeleteRange(delete) => self.deleted_bytes(delete, limit),
             Op::Txn(txn) => {
                 let mut puts = Vec::new();
@@ -46,14 +48,17 @@ impl State {
     fn txn_response_bytes(&self, txn: &TxnRequest, puts: &[&PutRequest], limit: u64) -> u64 {
         let of_op = |op: &RequestOp, left| match &op.request {
             Some(Request::RequestRange(range)) => self.range_bytes(range, puts, left),
-            Some(Request::RequestPut(put)) if put.prev_kv => {
-                self.index.find(&put.key).map_or(0, pair_bytes)
-            }
+            Some(Request::RequestPut(put)) => self.replaced_bytes(put),
             Some(Request::RequestDeleteRange(delete)) => self.deleted_bytes(delete, left),
             Some(Request::RequestTxn(nested)) => self.txn_response_bytes(nested, puts, left),
-            Some(Request::RequestPut(_)) | None => 0,
+            None => 0,
         };
         sum(&txn.success, limit, of_op).max(sum(&txn.failure, limit, of_op))
+    }
+
+    fn replaced_bytes(&self, put: &PutRequest) -> u64 {
+        let replaced = put.prev_kv.then(|| self.index.find(&put.key));
+        replaced.flatten().map_or(0, pair_bytes)
     }
 
     fn deleted_bytes(&self, delete: &DeleteRangeRequest, limit: u64) -> u64 {

@@ -3,8 +3,8 @@
 use baton_proto::MEMORY_BUSY;
 use baton_proto::etcdserverpb as pb;
 use baton_proto::v1::baton_client::BatonClient;
-use baton_proto::v1::{FollowRequest, TakeJobsRequest};
-use baton_recipes_core::txn;
+use baton_proto::v1::{FollowRequest, ListGroupRequest, TakeJobsRequest};
+use baton_recipes_core::{discovery, txn};
 use baton_test_cluster::client::Client;
 use baton_test_cluster::process::{Cluster, Member};
 use baton_test_cluster::watcher::{Stream, create_request};
@@ -359,6 +359,72 @@ async fn large_claims_without_room_are_refused_and_small_ones_are_not() {
     let _unread = stall_responses(member, "/baton.v1.Baton/TakeJobs", take).await;
     let taken = call(member, "/v1/queue/take", &json!({"queue": "small"})).await;
     assert!(taken["jobs"][0].is_object(), "{taken}");
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn an_acknowledgement_without_room_for_the_next_job_succeeds_alone() {
+    let cluster = start_with_values(1).await;
+    let member = &cluster.members[0];
+    for text in ["a".to_owned(), "a".repeat(1 << 20)] {
+        call(
+            member,
+            "/v1/queue/push",
+            &json!({"queue": "q", "text": text}),
+        )
+        .await;
+    }
+    let job = call(member, "/v1/queue/take", &json!({"queue": "q"})).await["jobs"][0].take();
+    let _unread = stall_responses(member, "/etcdserverpb.KV/Txn", put_and_read()).await;
+    let done = json!({"id": job["id"], "fencing_token": job["fencing_token"]});
+    let request = json!({"queue": "q", "acknowledge": [done]});
+    let next = call(member, "/v1/queue/next", &request).await;
+    assert!(next["revision"].is_string(), "{next}");
+    assert!(next["jobs"][0].is_null(), "a job was claimed");
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_put_is_refused_without_room_for_the_previous_value() {
+    let cluster = start_with_values(0).await;
+    let member = &cluster.members[0];
+    member.client().put("k", vec![7; 1 << 20]).await.unwrap();
+    let put = pb::PutRequest {
+        key: "k".into(),
+        ignore_value: true,
+        prev_kv: true,
+        ..pb::PutRequest::default()
+    };
+    stall_responses(member, "/etcdserverpb.KV/Put", put).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn watchers_of_a_large_group_are_refused_before_sessions() {
+    let cluster = start_cluster(&baton().flag("--memory-limit-bytes=134217728"), 1).await;
+    let (member, client) = (&cluster.members[0], cluster.members[0].client());
+    for number in 0..2 {
+        let key = discovery::key("g", &number.to_string());
+        client.put(key, vec![b'a'; 1 << 20]).await.unwrap();
+    }
+    let mut baton = BatonClient::new(client.channel());
+    let mut watchers = Vec::new();
+    let refusal = loop {
+        let request = ListGroupRequest { group: "g".into() };
+        let mut stream = baton
+            .watch_group_changes(request)
+            .await
+            .unwrap()
+            .into_inner();
+        match stream.message().await {
+            Ok(_) => watchers.push(stream),
+            Err(refusal) => break refusal,
+        }
+        assert!(watchers.len() < 64, "no watcher was refused");
+    };
+    assert_eq!(refusal.code(), Code::Unavailable, "{refusal:?}");
+    let opened = call(member, "/v1/session/open", &json!({})).await;
+    assert!(opened["session"].is_string(), "{opened}");
 }
 
 #[tokio::test]

@@ -13,6 +13,8 @@ use baton_proto::mvccpb::event::EventType;
 use baton_proto::v1 as pb;
 use baton_recipes_core::discovery::{self, Record, UPDATE_INTERVAL, WATCH_KEYS_MAX};
 use baton_recipes_core::txn;
+use batond_base::client_capacity::{self, Charge, Demand};
+use batond_base::core_thread::BRIEF_BYTES;
 use batond_replication::core::{Core, scan};
 use batond_storage::watch::{Cursor, Mailbox, Read, Watched, Watcher, WatcherSpec};
 use bytes::Bytes;
@@ -178,7 +180,12 @@ impl<E: Entry> Directory<E> {
         let caller = &coordinator.established(caller)?;
         let mut replica = Replica::load(core, caller, &self.keys).await?;
         let mut delta = None;
-        while let Ok(permit) = responses.reserve().await {
+        let mut charge = Charge::new(0);
+        loop {
+            replica.cover(&mut charge)?;
+            let Ok(permit) = responses.reserve().await else {
+                return Ok(());
+            };
             permit.send(Ok(response(&replica, delta)));
             let keepalive = Instant::now() + KEEPALIVE_INTERVAL;
             delta = loop {
@@ -198,7 +205,6 @@ impl<E: Entry> Directory<E> {
                 delta = None;
             }
         }
-        Ok(())
     }
 }
 
@@ -216,7 +222,10 @@ impl<E> Delta<E> {
 
 /// A copy of a directory's entries, by key, with the watch that keeps it current.
 struct Replica<E> {
-    entries: BTreeMap<Bytes, E>,
+    /// Each entry with its estimated memory.
+    entries: BTreeMap<Bytes, (E, u64)>,
+    /// Estimated memory of all entries.
+    bytes: u64,
     mailbox: Arc<Mailbox>,
     watcher: Watcher,
     cursor: Cursor,
@@ -241,17 +250,48 @@ impl<E: Entry> Replica<E> {
         };
         let mailbox = Mailbox::new();
         let watcher = core.hub().register(spec, revision, &mailbox);
-        let entry = |kv: &KeyValue| Some((kv.key.clone(), E::decode(&keys.key, kv)?));
-        Ok(Self {
-            entries: range.kvs.iter().filter_map(entry).collect(),
+        let mut replica = Self {
+            entries: BTreeMap::new(),
+            bytes: 0,
             cursor: Cursor::new(&watcher, false, 0),
             mailbox,
             watcher,
-        })
+        };
+        for kv in &range.kvs {
+            replica.replace(kv, E::decode(&keys.key, kv));
+        }
+        Ok(replica)
+    }
+
+    /// Sets or removes the entry of a pair. Returns the previous entry.
+    fn replace(&mut self, kv: &KeyValue, entry: Option<E>) -> Option<E> {
+        let old = match entry {
+            Some(entry) => {
+                // The nodes of the map are about half full, and the entry repeats a part of its key.
+                let bytes = (2 * (size_of::<(Bytes, E)>() + kv.key.len()) + kv.value.len()) as u64;
+                self.bytes += bytes;
+                // A copy, so that the key does not keep the pair's buffer alive.
+                let key = Bytes::copy_from_slice(&kv.key);
+                self.entries.insert(key, (entry, bytes))
+            }
+            None => self.entries.remove(&kv.key),
+        };
+        let (old, bytes) = old?;
+        self.bytes -= bytes;
+        Some(old)
+    }
+
+    /// Resizes `charge` to the entries. Fails if a large replica has grown on a full member.
+    fn cover(&self, charge: &mut Charge) -> Result<(), RpcError> {
+        if self.bytes > BRIEF_BYTES.max(charge.bytes()) {
+            client_capacity::admit(Demand::ManyWatchers).map_err(|_| RpcError::MemberFull)?;
+        }
+        *charge = Charge::new(self.bytes);
+        Ok(())
     }
 
     fn all(&self) -> Vec<E> {
-        by_id(self.entries.values().cloned())
+        by_id(self.entries.values().map(|(entry, _)| entry.clone()))
     }
 
     /// Applies the announced events. Returns `None` if they have been compacted, which requires a reload.
@@ -271,19 +311,14 @@ impl<E: Entry> Replica<E> {
                 let event = WatchResponse::decode(encoded).ok()?.events.pop()?;
                 let is_put = event.r#type() == EventType::Put;
                 let kv = event.kv?;
-                // A copy, so that the key does not keep the event's buffer alive.
-                let key = Bytes::copy_from_slice(&kv.key);
-                let old = match is_put.then(|| E::decode(prefix, &kv)).flatten() {
-                    Some(entry) => self.entries.insert(key.clone(), entry),
-                    None => self.entries.remove(&key),
-                };
-                before.entry(key).or_insert(old);
+                let old = self.replace(&kv, is_put.then(|| E::decode(prefix, &kv)).flatten());
+                before.entry(Bytes::copy_from_slice(&kv.key)).or_insert(old);
                 tokio::task::consume_budget().await;
             }
         }
         let (mut changed, mut removed) = (Vec::new(), Vec::new());
         for (key, before) in before {
-            match (before, self.entries.get(&key)) {
+            match (before, self.entries.get(&key).map(|(entry, _)| entry)) {
                 (Some(before), None) => removed.push(before.id().to_owned()),
                 (before, Some(now)) if before.as_ref() != Some(now) => changed.push(now.clone()),
                 _ => {}

@@ -1,10 +1,13 @@
 //! Proposing a queue step: the Raft log entry that pushes or finishes jobs, and then claims jobs.
 
 use baton_proto::log::{Caller, QueueStep};
-use baton_recipes_core::job_queue::step::{PREVIOUS_RULES_LEVEL, RULES_LEVEL, stored_bytes};
+use baton_recipes_core::job_queue::step::{
+    CLAIM_BYTES_MAX, PREVIOUS_RULES_LEVEL, RULES_LEVEL, stored_bytes,
+};
 use baton_recipes_core::priority::Priority;
 use baton_state_machine::QueueStepOutcome;
-use batond_base::core_thread;
+use batond_base::core_thread::{self, BRIEF_BYTES};
+use batond_base::payload::ResponseCharge;
 use batond_replication::core::admission::{NoSpace, pair_cost};
 use prost::Message;
 
@@ -78,9 +81,12 @@ impl Queue {
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
-        step: QueueStep,
+        mut step: QueueStep,
         note: &impl Message,
     ) -> Result<QueueStepOutcome, RpcError> {
+        if must_defer_claims(coordinator, &step) {
+            step.claims.clear();
+        }
         let (priority, cost) = (Priority::of_step(&step), stored_bytes(&step, pair_cost(0)));
         let caller = with_note(caller, note);
         if let Err(NoSpace) = coordinator.rpc.admission.space_for(cost, priority).await {
@@ -89,11 +95,24 @@ impl Queue {
         let committed = coordinator.rpc.write_planned(&caller, step, priority, 0);
         let outcome = committed.await?.response;
         let bytes: usize = outcome.jobs.iter().map(Message::encoded_len).sum();
-        if bytes as u64 > core_thread::BRIEF_BYTES {
+        if bytes as u64 > BRIEF_BYTES {
             core_thread::leave().await;
         }
         Ok(outcome)
     }
+}
+
+/// Whether `step` must finish or push its jobs without claiming any, for lack of memory for the
+/// responses. The workers then claim in steps of their own, which can be refused.
+fn must_defer_claims(coordinator: &Coordinator, step: &QueueStep) -> bool {
+    // The size of the jobs is worth an estimate only when memory is short.
+    let has_room = ResponseCharge::has_room_for(CLAIM_BYTES_MAX);
+    if has_room || (step.finish.is_empty() && step.push.is_empty()) {
+        return false;
+    }
+    let state = coordinator.core().stale_state();
+    let pushed: usize = step.push.iter().map(Message::encoded_len).sum();
+    state.claimed_bytes(step, BRIEF_BYTES + 1) + pushed as u64 > BRIEF_BYTES
 }
 
 /// Admits a refused step after all, if its acknowledgements free more than they add.

@@ -155,7 +155,7 @@ handlers!({
                 metadata::stream_end(core.clone(), metadata::requires_leader(request.metadata()));
             let name = &request.get_ref().name;
             wait_queue_name(name, Recipe::Election, Interface::Etcd)?;
-            Ok(message_body::respond(etcd_observe::leaders(
+            Ok(message_body::respond_charged(etcd_observe::leaders(
                 self.coordinator.clone(),
                 caller,
                 name,

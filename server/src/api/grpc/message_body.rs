@@ -6,8 +6,10 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
+use batond_base::payload::StreamCharge;
+use batond_coordination::rpc::error::RpcError;
 use bytes::BufMut;
 use futures_util::stream::{self, Stream, StreamExt};
 use hyper::body::Frame;
@@ -56,6 +58,27 @@ pub(super) fn respond<T: Encode, U>(
     let mut response = Response::new(stream::empty());
     let replacement = Replacement(Arc::new(Mutex::new(body)));
     response.extensions_mut().insert(replacement);
+    response
+}
+
+/// Like [`respond`], but charges a large message until the connection asks for the next. Ends the
+/// stream if there is no room: while the message waited, it would use the memory anyway.
+pub(super) fn respond_charged<T: Encode, U>(
+    mut messages: impl Stream<Item = Result<T, Status>> + Send + Unpin + 'static,
+) -> Response<Placeholder<U>> {
+    let mut charge = StreamCharge::of_call();
+    let memory = charge.memory();
+    let mut response = respond(stream::poll_fn(move |context| {
+        charge.clear();
+        let next = ready!(messages.poll_next_unpin(context));
+        if let Some(Ok(message)) = &next
+            && let Err(refusal) = charge.resize(message.length())
+        {
+            return Poll::Ready(Some(Err(RpcError::from(refusal).into())));
+        }
+        Poll::Ready(next)
+    }));
+    response.extensions_mut().insert(memory);
     response
 }
 

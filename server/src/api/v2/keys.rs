@@ -6,14 +6,15 @@ use std::sync::Arc;
 use baton_proto::log::{Caller, V2Action, V2Change, V2Event, V2Node};
 use baton_recipes_core::priority::Priority;
 use baton_state_machine::v2::Listing;
-use batond_base::payload;
+use batond_base::payload::{self, StreamCharge};
 use batond_coordination::rpc::error::RpcError;
 use batond_coordination::rpc::field_limits;
 use batond_replication::core::admission::pair_cost;
 use batond_replication::core::proposal::Converted;
 use batond_replication::core::{ProposeError, ReadBarrier};
+use batond_storage::watch::MEMORY_POLL_INTERVAL;
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt};
+use futures_util::{Stream, StreamExt, stream};
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue};
 use http::{Method, StatusCode, request as head};
 use http_body_util::{BodyExt, Full, StreamBody};
@@ -165,9 +166,11 @@ impl V2 {
                         _ = users.changed() => {}
                     }
                 };
-                let lines = events.map(|event| json::event(&event, false));
-                let lines = lines.take_until(ended);
-                Ok(self.with_headers(StatusCode::OK, index, streaming_response(lines)))
+                let charge = payload::as_json(async { StreamCharge::of_call() }).await;
+                let memory = charge.memory();
+                let mut response = streaming_response(lines(events, charge).take_until(ended));
+                response.extensions_mut().insert(memory);
+                Ok(self.with_headers(StatusCode::OK, index, response))
             }
             Request::Change { change, is_quiet } => {
                 let action = change.action();
@@ -285,6 +288,23 @@ fn full_response(text: Vec<u8>) -> HttpResponse {
     HttpResponse::new(Full::from(text).boxed_unsync())
 }
 
+/// Encodes events as JSON. A large one waits for room, and is charged until the connection asks for
+/// the next. All watchers share the event itself.
+fn lines(
+    events: impl Stream<Item = Arc<V2Event>>,
+    charge: StreamCharge,
+) -> impl Stream<Item = Vec<u8>> {
+    let state = (Box::pin(events), charge);
+    stream::unfold(state, |(mut events, mut charge)| async move {
+        charge.clear();
+        let event = events.next().await?;
+        while !charge.try_resize(event.encoded_len()) {
+            tokio::time::sleep(MEMORY_POLL_INTERVAL).await;
+        }
+        Some((json::event(&event, false), (events, charge)))
+    })
+}
+
 /// Streams each line as a single chunk, because C clients treat one read as a complete message.
 fn streaming_response(lines: impl Stream<Item = Vec<u8>> + Send + 'static) -> HttpResponse {
     let frames = lines.map(|line| Ok::<_, Infallible>(Frame::data(line.into())));
@@ -296,4 +316,26 @@ fn streaming_response(lines: impl Stream<Item = Vec<u8>> + Send + 'static) -> Ht
 /// Builds the error for a request that the cluster did not execute, or whose outcome is unknown.
 fn raft_error(error: impl Into<RpcError>) -> Refusal {
     request_error(error::RAFT_INTERNAL, error.into().wire().1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_large_event_is_charged_until_the_next_is_requested() {
+        let node = V2Node {
+            value: Some(vec![b'a'; 1 << 20].into()),
+            ..V2Node::default()
+        };
+        let event = Arc::new(V2Event {
+            node: Some(node),
+            ..V2Event::default()
+        });
+        let charge = StreamCharge::of_call();
+        let memory = charge.memory();
+        let events = stream::iter([event, Arc::default()]);
+        let charged = lines(events, charge).map(|_| memory.is_charged());
+        assert_eq!(charged.collect::<Vec<_>>().await, [true, false]);
+    }
 }

@@ -23,7 +23,7 @@ use crate::wait_queue;
 
 /// Maximum payload bytes that one claim delivers or moves, unless its first job is larger. The response then stays below gRPC's
 /// default limit of 4 MiB.
-const CLAIM_BYTES_MAX: usize = 3 << 20;
+pub const CLAIM_BYTES_MAX: usize = 3 << 20;
 
 /// Maximum number of abandoned jobs that one claim backs off or dead-letters.
 const OVERDUE_MAX: usize = 64;

@@ -31,7 +31,7 @@ use baton_proto::log::{
     QueueClaim, QueueDelivery, QueueFinished, QueuePush, QueueStep, QueueStepResult,
 };
 
-pub use claim::{Outlook, delivered, has_only_excess_suspects, outlook};
+pub use claim::{CLAIM_BYTES_MAX, Outlook, delivered, has_only_excess_suspects, outlook};
 pub use completion::{Completion, overdue_records};
 pub use promotion::PROMOTE_MAX;
 pub use push::{push_op, pushed};

@@ -1,58 +1,18 @@
 //! Response streams. A handler validates its request, which fails the call before any response, and then calls [`serve`].
 
-use std::pin::Pin;
-use std::task::{Context, Poll, ready};
-
 use baton_proto::log::Caller;
 use baton_state_machine::State;
 use batond_base::client_capacity::{self, Demand};
-use batond_base::payload::StreamCharge;
 use batond_coordination::Coordinator;
 use batond_coordination::rpc::error::RpcError;
 use batond_coordination::rpc::metadata;
 use batond_coordination::rpc::subject::{NamesResource, Subject};
-use prost::Message;
-use tokio::sync::mpsc::Receiver;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response};
 
-use crate::api::grpc::message_body::{self, Placeholder};
+use crate::api::grpc::message_body::Placeholder;
 
 pub(super) type Stream<T> = Placeholder<T>;
 pub(super) type Streamed<T> = Result<Response<Stream<T>>, RpcError>;
-
-/// The responses of a call. A large one is charged until the connection asks for the next, and ends
-/// the stream if there is no room: while it waited, it would use the memory anyway.
-struct Charged<T> {
-    responses: Receiver<Result<T, Status>>,
-    charge: StreamCharge,
-}
-
-/// `T` is `U`, or a box of it.
-pub(super) fn respond<T: Message + 'static, U>(
-    responses: Receiver<Result<T, Status>>,
-) -> Response<Stream<U>> {
-    let charge = StreamCharge::of_call();
-    let memory = charge.memory();
-    let mut response = message_body::respond(Charged { responses, charge });
-    response.extensions_mut().insert(memory);
-    response
-}
-
-impl<T: Message> futures_util::Stream for Charged<T> {
-    type Item = Result<T, Status>;
-
-    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let this = self.get_mut();
-        this.charge.clear();
-        let next = ready!(this.responses.poll_recv(context));
-        if let Some(Ok(response)) = &next
-            && let Err(refusal) = this.charge.resize(response.encoded_len())
-        {
-            return Poll::Ready(Some(Err(RpcError::from(refusal).into())));
-        }
-        Poll::Ready(next)
-    }
-}
 
 /// An admitted server-streaming call.
 pub(super) struct Call {
@@ -115,7 +75,8 @@ macro_rules! serve {
                 let _ = sender.send(Err(status)).await;
             }
         }));
-        Ok(super::stream::respond(receiver))
+        let responses = tokio_stream::wrappers::ReceiverStream::new(receiver);
+        Ok(crate::api::grpc::message_body::respond_charged(responses))
     }};
 }
 
