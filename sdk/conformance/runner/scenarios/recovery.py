@@ -156,9 +156,11 @@ async def cluster_reset(t: Trial) -> None:
 
 @case(34, seconds=3)
 async def name_collision(t: Trial) -> None:
-    """A waiter behind a key that is data fails with an error that names the key."""
-    name = t.name("lock")
+    """A waiter behind a key that is data fails with an error that names the key, and is no loss."""
+    # The key must be new, or Acquire would refuse the wait at once.
+    driver, name = await t.driver(), t.name("lock")
     key = f"{name}/setting"
     await t.api.call("/v3/kv/put", {"key": base64.b64encode(key.encode()).decode()})
-    result = await (await t.driver()).send("lock", name=name).done()
+    result = await driver.send("lock", name=name).done()
+    expect(result.error != "Lost", f"the wait ended with {result}, which an application would retry")
     expect(result.error and key in result.message, f"the wait ended with {result}, which does not name {key}")

@@ -111,10 +111,10 @@ impl<'a> Tracked<'a> {
         }
     }
 
-    /// Every client handles a loss, by releasing the hold. A candidate that joins again gets an error from Acquire.
+    /// Ends a wait behind a foreign key. The client reports it like the same error of Acquire.
     fn collided(&self, why: &str) -> pb::HoldStatus {
         pb::HoldStatus {
-            lost: Some(lost(Code::Released, why)),
+            lost: Some(lost(Code::NameCollision, why)),
             ..self.in_state(State::Lost)
         }
     }
