@@ -3,10 +3,10 @@
 use baton_test_cluster::process::Member;
 use serde_json::{Value, json};
 
-use crate::baton;
 use crate::support::auth::{authenticate, enable_auth};
 use crate::support::http::{base64, metrics, post, value};
 use crate::support::{Fixture, acquire, grant, start_member};
+use crate::{baton, jobs_next};
 
 async fn call(member: &Member, token: &str, path: &str, body: Value) -> (u16, Value) {
     let headers = match token {
@@ -22,6 +22,29 @@ async fn ok(member: &Member, token: &str, path: &str, body: Value) -> Value {
     let (status, response) = call(member, token, path, body).await;
     assert_eq!(status, 200, "{path}: {response}");
     response
+}
+
+#[tokio::test]
+async fn follow_ups_leave_the_quota_of_a_schedule_and_its_ticks() {
+    let fixture = Fixture::of(1).await;
+    let member = &fixture.cluster.members[0];
+    let quota = json!({"queue": "q", "max_keys": 5});
+    ok(member, "", "/v1/quota/set", quota).await;
+    jobs_next::push(member, &["source"]).await;
+    let mut ack = jobs_next::claim(&jobs_next::call(member, "take", json!({})).await, 0);
+    ack["follow_ups"] = vec![json!({"job": {"delay_ms": jobs_next::HOUR_MS}}); 6].into();
+    jobs_next::call(member, "acknowledge", ack).await;
+
+    let schedule = json!({"queue": "q", "name": "s", "cron": "* * * * * *", "text": "tick"});
+    ok(
+        member,
+        "",
+        "/v1/schedule/set",
+        json!({"schedule": schedule}),
+    )
+    .await;
+    let taken = jobs_next::call(member, "take", json!({"wait_ms": 30_000})).await;
+    assert_eq!(jobs_next::texts(&taken), ["tick"]);
 }
 
 #[tokio::test]
