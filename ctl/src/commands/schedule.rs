@@ -19,6 +19,25 @@ use crate::output::{self, Column, Format, Reply, json_line, table_or_columns};
 The cluster's leader pushes one job at each tick of a schedule, so no client has to stay up. Each
 tick pushes at most one job, even across leader changes.
 
+A cron expression has the fields [second] minute hour day month weekday [year]. A year needs the
+seconds field. The zone is UTC, unless --time-zone or a prefix CRON_TZ=Europe/Berlin names another.
+
+  *  ?  1,15  MON-FRI  22-2   Any value, a list, a range. Ranges may wrap. Sunday is 0 or 7
+  */15  5/15  10-40/5         Steps. They restart with each hour, day or month, so */90 is refused
+  L  L-2  15W  LW             The last day of the month, two days before it, the business day
+                              nearest to the 15th, the last business day
+  FRI#3  FRIL                 The third or last Friday of the month
+  @hourly  @daily  ...        As in crontab, except @reboot
+  @every 1h30m                Multiples of the interval since the Unix epoch
+
+As in crontab, `0 0 13 * FRI` means every 13th and every Friday. A date must match both fields only
+if one of them starts with *, or the weekday starts with +. With a seconds field and ? as the day,
+write weekdays as names, because Quartz numbers them differently.
+
+Daylight saving time works as in cron(8): a fixed time runs once if its hour is repeated, and right
+after the change if its hour is skipped. An expression whose minute or hour starts with * runs
+whenever the local clock matches it. If the clock steps back, no tick is repeated.
+
 Examples:
   batonctl schedule set reports daily --cron '0 3 * * *' --time-zone Europe/Berlin
   batonctl schedule set mail digest --cron '@every 5m' --overlap forbid --payload '{\"kind\":\"digest\"}'

@@ -601,6 +601,109 @@ const LABELLED_GAUGES: &[(&str, &str)] = &[
         "baton_tls_files_unusable",
         "Whether reloading changed TLS files failed, leaving the previous files in use.",
     ),
+    ("baton_version", "1, with Baton's release in the label."),
+    (
+        "etcd_cluster_version",
+        "1 for the cluster version that is reported to etcd's clients.",
+    ),
+    (
+        "etcd_server_version",
+        "1, with the server version that is reported to etcd's clients in the label.",
+    ),
+    ("etcd_server_id", "1, with this member's ID in the label."),
+    (
+        "etcd_debugging_server_alarms",
+        "1 while a member has an alarm of this type.",
+    ),
+    (
+        "etcd_server_healthcheck",
+        "1 if the last check of /livez or /readyz with this name passed.",
+    ),
+    (
+        "etcd_network_known_peers",
+        "1 for each member of the cluster.",
+    ),
+    (
+        "etcd_network_active_peers",
+        "1 while this member is connected to a peer.",
+    ),
+    (
+        "etcd_network_snapshot_send_inflights_total",
+        "Snapshots that are being sent to a peer.",
+    ),
+    (
+        "etcd_network_snapshot_receive_inflights_total",
+        "Snapshots that are being received from a peer.",
+    ),
+];
+
+/// Counters that get their labels as they are recorded.
+const LABELLED_COUNTERS: &[(&str, &str)] = &[
+    (
+        "baton_requests_queued_total",
+        "Times that overload control queued a request, by priority.",
+    ),
+    (
+        "baton_requests_shed_total",
+        "Requests that overload control refused, by priority.",
+    ),
+    (
+        "baton_full_comparisons_total",
+        "Full comparisons of the members that this member has led, by result.",
+    ),
+    (
+        "etcd_server_client_requests_total",
+        "Client requests, by type and by the client's API version.",
+    ),
+    (
+        "etcd_server_healthchecks_total",
+        "Checks of /livez and /readyz, by result.",
+    ),
+    (
+        "etcd_network_disconnected_peers_total",
+        "Times that this member lost its connection to a peer.",
+    ),
+    (
+        "etcd_network_peer_sent_bytes_total",
+        "Bytes sent to a peer.",
+    ),
+    (
+        "etcd_network_peer_received_bytes_total",
+        "Bytes received from a peer.",
+    ),
+    (
+        "etcd_network_peer_sent_failures_total",
+        "Messages that could not be sent to a peer.",
+    ),
+    (
+        "etcd_network_snapshot_send_success",
+        "Snapshots sent to a peer.",
+    ),
+    (
+        "etcd_network_snapshot_send_failures",
+        "Snapshots that could not be sent to a peer.",
+    ),
+    (
+        "etcd_network_snapshot_receive_success",
+        "Snapshots received from a peer.",
+    ),
+    (
+        "etcd_network_snapshot_receive_failures",
+        "Snapshots that could not be received from a peer.",
+    ),
+    ("grpc_server_started_total", "RPCs started, by method."),
+    (
+        "grpc_server_handled_total",
+        "RPCs completed, by method and status code.",
+    ),
+    (
+        "grpc_server_msg_received_total",
+        "Messages received from clients, by method.",
+    ),
+    (
+        "grpc_server_msg_sent_total",
+        "Messages sent to clients, by method.",
+    ),
 ];
 
 fn recorder() -> PrometheusRecorder {
@@ -635,14 +738,13 @@ fn start_series() {
         metrics::describe_gauge!(*name, *meaning);
         metrics::gauge!(*name).set(0.0);
     }
-    metrics::describe_counter!(
-        "baton_requests_queued_total",
-        "Times that overload control queued a request, by priority."
+    metrics::describe_histogram!(
+        "grpc_server_handling_seconds",
+        "RPC latency, by method. Needs --metrics=extensive."
     );
-    metrics::describe_counter!(
-        "baton_requests_shed_total",
-        "Requests that overload control refused, by priority."
-    );
+    for (name, meaning) in LABELLED_COUNTERS {
+        metrics::describe_counter!(*name, *meaning);
+    }
     for (name, meaning) in LABELLED_GAUGES {
         metrics::describe_gauge!(*name, *meaning);
     }

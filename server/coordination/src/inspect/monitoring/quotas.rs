@@ -83,13 +83,16 @@ impl From<QuotaSeries> for String {
             "Limit of a quota.",
             &all.limits,
         );
-        let help = "Live keys and bytes under a quota.";
-        family("baton_quota_usage", "gauge", help, &all.usage);
-        let help = "Requests to this member that a quota has refused.";
+        family(
+            "baton_quota_usage",
+            "gauge",
+            "Live keys and bytes under a quota.",
+            &all.usage,
+        );
         family(
             "baton_quota_rejections_total",
             "counter",
-            help,
+            "Requests to this member that a quota has refused.",
             &all.rejections,
         );
         text.into()
