@@ -36,7 +36,7 @@ inputs() {
     chaos_examples) product_and sdk/python examples/chaos && echo ':!examples/chaos/libraries' && return ;;
     chaos_libraries) product_and sdk/python examples/chaos && return ;;
     third_party_clients) product_and tools/interop && return ;;
-    packages) code_and_pages docs/{install,from-etcd,kubernetes}.md 'sdk/*README.md' && return ;;
+    packages) code_and_pages docs/{install,from-etcd,kubernetes,languages/python}.md 'sdk/*README.md' && return ;;
     tutorial) code_and_pages docs/{tutorial,database}.md && return ;;
     site | release_files) set -- . ':!.ci' ':!.github' ;;
     *) set -- . ;;

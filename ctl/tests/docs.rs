@@ -45,14 +45,15 @@ for n in 1 2 3 4 5 6 7 8 9; do ip address add "10.0.0.$n/8" dev lo; done
 
 /// Returns the README and the pages under `docs/`.
 fn pages() -> Vec<PathBuf> {
-    let docs = ["docs", "docs/recipes"].map(|path| Path::new(ROOT).join(path));
-    let docs = docs.map(|path| fs::read_dir(path).expect("there are docs"));
-    let docs = docs.into_iter().flatten();
-    let docs = docs.map(|entry| entry.expect("it can be listed").path());
-    let mut pages: Vec<_> = docs
-        .filter(|path| path.extension().is_some_and(|kind| kind == "md"))
-        .collect();
-    pages.push(Path::new(ROOT).join("README.md"));
+    let mut pages = vec![Path::new(ROOT).join("README.md")];
+    let mut paths = vec![Path::new(ROOT).join("docs")];
+    while let Some(path) = paths.pop() {
+        if let Ok(entries) = fs::read_dir(&path) {
+            paths.extend(entries.map(|entry| entry.expect("it can be listed").path()));
+        } else if path.extension().is_some_and(|kind| kind == "md") {
+            pages.push(path);
+        }
+    }
     pages
 }
 

@@ -25,28 +25,17 @@
 //! | Shutdown | [`Baton::shutdown`] stops the work, waits for it and releases everything. Without it, holds may last until the lease expires |
 //!
 //! The [modules](#modules) group the types by recipe, and the crate root re-exports all of them.
-//! The crate's `README.md` is the guide.
+//! The guide is `docs/languages/rust.md` in Baton's repository.
 
 /// Compiles the Rust examples in the manual as doctests.
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 #[doc = include_str!("../../README.md")]
-#[doc = include_str!("../../docs/recipes/lock.md")]
-#[doc = include_str!("../../docs/recipes/election.md")]
-#[doc = include_str!("../../docs/recipes/barrier.md")]
-#[doc = include_str!("../../docs/recipes/configuration.md")]
-#[doc = include_str!("../../docs/recipes/discovery.md")]
-#[doc = include_str!("../../docs/recipes/transactions.md")]
-#[doc = include_str!("../../docs/recipes/queue.md")]
-#[doc = include_str!("../../docs/recipes/queue-management.md")]
-#[doc = include_str!("../../docs/recipes/cron.md")]
-#[doc = include_str!("../../docs/recipes/rate-limiter.md")]
-#[doc = include_str!("../../docs/recipes/counting.md")]
-#[doc = include_str!("../../docs/recipes/once.md")]
-#[doc = include_str!("../../docs/recipes/semaphore.md")]
-#[doc = include_str!("../../docs/recipes/shards.md")]
-#[doc = include_str!("../../docs/recipes/guards.md")]
-#[doc = include_str!("../../docs/recipes/history.md")]
+#[doc = include_str!("../../docs/elections.md")]
+#[doc = include_str!("../../docs/jobs.md")]
+#[doc = include_str!("../../docs/languages/rust.md")]
+#[doc = include_str!("../../docs/locks.md")]
+#[doc = include_str!("../../docs/recipes.md")]
 struct Manual;
 
 mod barrier;

@@ -9,10 +9,12 @@ from tempfile import TemporaryDirectory
 
 from languages import BUILDERS, Commands
 from pages import Block, blocks
-from processes import BATOND, ROOT, Failure, run_program, run_shell, server
+from processes import BATOND, ROOT, Failure, add_application, run_program, run_shell, server
 from walkthrough import run_walkthrough
 
 WALKTHROUGHS = ("database.md", "tutorial.md")
+# A reader may run these one after another, so they share a server.
+FIRST_EXAMPLES = ("README.md", *(f"sdk/{language}/README.md" for language in ("python", "go", "typescript", "java")))
 # These compile their dependencies from scratch, which takes too long for the gate.
 SLOW_TRACKS = ("Rust",)
 CONCURRENT_PAGES = 6
@@ -21,7 +23,7 @@ Check = Callable[[], None]
 
 
 def page_checks(page: list[Block], commands: Commands, *, shell_only: bool) -> Iterator[Check]:
-    """Yields the checks of one page, which share a server: first its shell blocks, then each program."""
+    """Yields the checks of one page, which share a server: first its shell blocks, then each program as the user `shop`."""
     shell = [block for block in page if block.language == "sh"]
     programs = [block for block in page if block in commands]
     # Other shell blocks need more than one server, and only ctl/tests/docs.rs runs them.
@@ -31,8 +33,9 @@ def page_checks(page: list[Block], commands: Commands, *, shell_only: bool) -> I
         with server() as endpoint:
             if runs_shell:
                 yield partial(run_shell, shell, endpoint)
+            credentials = add_application(endpoint) if programs else {}
             for block in programs:
-                yield partial(run_program, block, commands[block], endpoint)
+                yield partial(run_program, block, commands[block], endpoint, credentials)
 
 
 def run_checks(checks: Iterable[Check]) -> list[bool]:
@@ -53,8 +56,10 @@ def main() -> None:
         sys.exit(f"{BATOND} or the batonctl beside it does not exist: run cargo build, or set BATON_BATOND")
     full, shell_only = "--full" in sys.argv, "--shell" in sys.argv
     selected = [Path(name).resolve() for name in sys.argv[1:] if name not in ("--full", "--shell")]
-    paths = selected or [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
+    paths = selected or sorted((ROOT / "docs").rglob("*.md"))
     pages = [list(blocks(path)) for path in paths if path.name not in WALKTHROUGHS]
+    if not selected:
+        pages.append([block for name in FIRST_EXAMPLES for block in blocks(ROOT / name)])
     if shell_only:
         pages = [[block for block in page if block.language == "sh"] for page in pages]
     with TemporaryDirectory() as name, ThreadPoolExecutor(CONCURRENT_PAGES) as pool:

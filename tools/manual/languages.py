@@ -1,4 +1,7 @@
-"""Wraps code blocks in programs that use the SDKs of this checkout. Each language is compiled once for all pages."""
+"""Wraps code blocks in programs that use the SDKs of this checkout. Each language is compiled once for all pages.
+
+A block can also be a whole program, as in the READMEs.
+"""
 
 import re
 import subprocess
@@ -49,6 +52,11 @@ func init() {{
 	}}
 }}
 """
+GO_PROGRAM = """{text}
+func init() {{
+	examples["{number}"] = func(context.Context, *baton.Client) error {{ main{number}(); return nil }}
+}}
+"""
 JAVA_EXAMPLE = """import baton.*;
 import java.time.Duration;
 import java.util.*;
@@ -75,6 +83,8 @@ def go(blocks: Sequence[Block], directory: Path) -> Commands:
             first_line=block.line + 1,
             result="err" if re.search(r"^(\w+, )?err := ", block.text, re.MULTILINE) else "nil",
         )
+        if block.text.startswith("package main"):
+            source = GO_PROGRAM.format(text=block.text.replace("func main(", f"func main{number}("), number=number)
         (directory / f"example{number}.go").write_text(source)
     subprocess.run(["go", "build", "-o", "examples"], cwd=directory, check=True)
     return {block: [directory / "examples", str(number)] for number, block in enumerate(blocks)}
@@ -82,7 +92,10 @@ def go(blocks: Sequence[Block], directory: Path) -> Commands:
 
 def java(blocks: Sequence[Block], directory: Path) -> Commands:
     for number, block in enumerate(blocks):
-        (directory / f"Example{number}.java").write_text(JAVA_EXAMPLE.format(number=number, text=block.text))
+        source = JAVA_EXAMPLE.format(number=number, text=block.text)
+        if block.text.startswith("import baton."):
+            source = block.text.replace("class Example", f"class Example{number}")
+        (directory / f"Example{number}.java").write_text(source)
     # The conformance driver's jar contains the SDK, and is rebuilt only after a change.
     subprocess.run([ROOT / "sdk/java/driver/run", "--build"], check=True)
     class_path = f"{ROOT / 'sdk/java/driver/target/conformance/driver.jar'}:{directory}"
@@ -102,7 +115,7 @@ def javascript(blocks: Sequence[Block], directory: Path) -> Commands:
     for number, block in enumerate(blocks):
         file = directory / f"example{number}.mjs"
         prelude = 'import { Client, name } from "baton-client"; const client = new Client();'
-        file.write_text(f"{prelude}\n{block.text}await client.close();")
+        file.write_text(block.text if 'from "baton-client";' in block.text else f"{prelude}\n{block.text}await client.close();")
         commands[block] = ["node", file]
     return commands
 

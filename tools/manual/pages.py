@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 BLOCK = re.compile(
-    r"(?:^<!-- (?P<mark>prints|starts with|not run|file|slow|varies): (?P<argument>[^\n]*) -->\n)?"
+    r"(?:^<!-- (?P<mark>prints|starts with|not run|file|slow|varies): (?P<argument>[^\n]*) -->\n\n?)?"
     r"^(?:```|<!-- (?=(?:ba)?sh\n))(?P<language>\w+)\n(?P<text>.*?)^(?:```|-->)$",
     re.MULTILINE | re.DOTALL,
 )
@@ -43,7 +43,7 @@ def blocks(page: Path) -> Iterator[Block]:
     tracks = list(TRACK.finditer(text))
     mark = argument = ""
     for match in BLOCK.finditer(text):
-        language = match["language"]
+        language = "js" if match["language"] == "ts" else match["language"]
         follows_a_program = not text[end : match.start()].strip() and mark not in ("file", "slow", "varies")
         if match["mark"] or language == "sh" or not follows_a_program:
             mark, argument = match["mark"] or "", match["argument"] or ""

@@ -4,6 +4,7 @@ import os
 import re
 import signal
 import subprocess
+import sys
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
@@ -38,8 +39,12 @@ class Failure(Exception):
 
 @contextmanager
 def server() -> Iterator[str]:
-    """Runs `batond --dev`, and yields its address."""
-    with subprocess.Popen([BATOND, "--dev", "--enable-v2"], stdout=subprocess.PIPE, text=True) as process:
+    """Runs `batond --dev`, and yields its address. Its log goes to standard error, without the audit records."""
+    command = (BATOND, "--dev", "--enable-v2", "--bcrypt-cost=4")
+    with (
+        subprocess.Popen(("grep", "-v", '"msg":"audit"'), stdin=subprocess.PIPE, stdout=sys.stderr) as log,
+        subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log.stdin, text=True) as process,
+    ):
         try:
             assert process.stdout
             url = process.stdout.readline().strip()
@@ -48,6 +53,16 @@ def server() -> Iterator[str]:
             yield url.removeprefix("http://")
         finally:
             process.terminate()
+
+
+def add_application(endpoint: str) -> dict[str, str]:
+    """Enables authentication, and returns the credentials of the manual's application, with the default grants of `app add`."""
+    batonctl = (BATOND.with_name("batonctl"), f"--endpoints={endpoint}", "--command-timeout=30s")
+    for command in ("user add root:secret", "auth enable", "--user=root:secret app add shop --password-env=PASSWORD"):
+        done = subprocess.run([*batonctl, *command.split()], env={"PASSWORD": "shop"}, capture_output=True, text=True)
+        if done.returncode != 0:
+            raise Failure(f"batonctl {command} failed: {done.stderr}")
+    return {"BATON_USER": "shop", "BATON_PASSWORD": "shop"}
 
 
 @contextmanager
@@ -87,8 +102,8 @@ def running(process: subprocess.Popen[bytes]) -> Iterator[None]:
         time.sleep(0.05)
 
 
-def run_program(block: Block, command: Sequence[str | Path], endpoint: str) -> None:
-    with TemporaryDirectory() as name, start(command, endpoint, Path(name)) as process:
+def run_program(block: Block, command: Sequence[str | Path], endpoint: str, credentials: Mapping[str, str]) -> None:
+    with TemporaryDirectory() as name, start(command, endpoint, Path(name), credentials) as process:
         stdout = Path(name, "stdout")
         for _ in running(process):
             first_lines = stdout.read_text().split("\n")[:-1][: block.argument.count(" / ") + 1]

@@ -18,7 +18,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 const MIB: u64 = 1 << 20;
 const VALUE_BYTES: u64 = MIB / 4;
 
-/// The bound of docs/operations.md.
+/// The bound of docs/limits.md#disk-use.
 fn bound(data: u64) -> u64 {
     4 * data + 768 * MIB
 }

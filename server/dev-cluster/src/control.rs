@@ -1,4 +1,4 @@
-//! The control API: JSON over HTTP on loopback, documented in `docs/dev-cluster.md`.
+//! The control API: JSON over HTTP on loopback, documented in `docs/testing.md`.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;

@@ -1,4 +1,4 @@
-//! The incidents that copy the data directories to the other site, as in docs/recovery.md.
+//! The incidents that copy the data directories to the other site, as in docs/operations.md.
 
 use std::collections::{BTreeMap, BTreeSet};
 

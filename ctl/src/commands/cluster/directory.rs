@@ -1,4 +1,4 @@
-//! The directory that `cluster init` writes. docs/three-members.md describes its layout.
+//! The directory that `cluster init` writes. docs/cluster.md describes its layout.
 
 use std::fs::File;
 use std::net::IpAddr;

@@ -38,7 +38,7 @@ pub(super) fn advice(reason: Reason) -> &'static str {
         }
         Reason::NotNamed => {
             "a cluster that this member knows of is running, but --join does not lead to it, so this member does not join \
-             it. To join it, add one of its members to --join. For a second cluster, see docs/recovery.md#make-a-staging-copy"
+             it. To join it, add one of its members to --join. For a second cluster, see docs/operations.md#make-a-staging-copy"
         }
         Reason::NotAdmitted => {
             "the cluster is running; waiting for its leader to admit this member under a new ID. If the cluster \
@@ -80,12 +80,12 @@ pub(super) fn advice(reason: Reason) -> &'static str {
         Reason::Clone => {
             "this data directory is a copy: another process runs under its member ID, at that member's peer URLs. Give this \
              host its own name, its own peer URLs and an empty data directory, and add it as a new member. For a second \
-             cluster, see docs/recovery.md#make-a-staging-copy"
+             cluster, see docs/operations.md#make-a-staging-copy"
         }
         Reason::Unregistered => {
             "this data directory was copied or moved, and the peer URLs that are registered for its member do not lead to \
              this process. If only this member has moved, run `batonctl member update NAME --peer-urls=URLS`. That needs \
-             quorum, so if a majority has moved, see docs/recovery.md#move-all-members-to-new-addresses. \
+             quorum, so if a majority has moved, see docs/operations.md#move-all-members-to-new-addresses. \
              Otherwise see docs/recovery.md#copies-of-a-data-directory"
         }
         Reason::UnverifiedCopy => {

@@ -235,7 +235,7 @@ pub struct Bounds {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum End {
     Violation(String),
-    /// A case of "What no member can detect" in docs/recovery.md.
+    /// A case of "What no member can detect" in docs/internals/start-up.md.
     Undetectable(&'static str),
 }
 

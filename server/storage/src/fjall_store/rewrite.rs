@@ -23,7 +23,7 @@ pub(super) const STEP_BYTES: u64 = 8 << 20;
 /// Bytes of files that a step may read for each byte that it may copy. Most rows can be deleted.
 const READ_RATIO: u64 = 4;
 /// Bytes of copying that each written byte pays for. A store grows by at most a fifth of its data
-/// during a rewrite, which `docs/operations.md` relies on.
+/// during a rewrite, which `docs/limits.md#disk-use` relies on.
 const PAID_RATIO: u64 = 8;
 
 /// A rewrite in progress. The caller excludes writes to the live database during each call.

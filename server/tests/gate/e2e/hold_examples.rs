@@ -13,7 +13,7 @@ use tonic::Code;
 use crate::support::hold::{Call, lock};
 use crate::support::{Fixture, TIMEOUT, queued_leases};
 
-const HOLD_PAGE: &str = include_str!("../../../../docs/recipes/hold.md");
+const HOLD_PAGE: &str = include_str!("../../../../docs/http.md");
 const CRITICAL_SECTION: &str = "echo 'the lock is held'";
 
 /// Returns the example, whose critical section prints `inside` and waits for the end of its input.
@@ -34,7 +34,7 @@ async fn the_shell_example_of_the_hold_page_excludes_a_competitor() {
         tool(name);
     }
     let fixture = Fixture::of(1).await;
-    let (client, name) = (fixture.client(), "deploy");
+    let (client, name) = (fixture.client(), "shop.deploy");
     let mut program = Command::new("bash")
         .arg("-c")
         .arg(pausing_example(&fixture.cluster.members[0].address()))
