@@ -57,7 +57,13 @@ export class Lock extends Hold {
 /** @inline */
 type Callback<L, T> = (lock: L) => T | PromiseLike<T>;
 
-/** Cluster-wide locks. They are FIFO and not reentrant. */
+/**
+ * Cluster-wide locks. They are FIFO and not reentrant.
+ *
+ * The calls follow the Web Locks API, except that a lock can be lost, a request that would deadlock
+ * rejects, `query` takes one name, and `steal` is not supported. A client's conflicting requests
+ * join the wait queue in the order of the calls, but one with `ifAvailable` may overtake others.
+ */
 export class LockManager {
   readonly #core: Core;
 

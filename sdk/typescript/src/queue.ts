@@ -157,7 +157,14 @@ export class Queue<T> {
     this.encoding = options.encoding ?? "json";
   }
 
-  /** Enqueues a job, once even if the request is retried. Pushes that share a group or a key take effect in the order of the calls. */
+  /**
+   * Enqueues a job, once even if the request is retried. Pushes that share a group or a key take
+   * effect in the order of the calls.
+   *
+   * As JSON, an object is the result of its `toJSON`, or else its own enumerable properties that
+   * are not `undefined`. A part that JSON would lose is `Invalid`: `NaN`, an infinity, a function,
+   * a symbol, an invalid `Date`, or an object such as a `Map`, an `Error` or a typed array.
+   */
   async push(payload: T, options: PushOptions = {}): Promise<Pushed> {
     validate.options(options, PUSH_RULES);
     const job = this.#encode({ payload, ...options });

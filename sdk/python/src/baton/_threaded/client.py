@@ -26,7 +26,8 @@ class Client:
     See `Options` for the other arguments.
 
     A client is pickled as its settings, and each unpickled client has a session of its own. An unpickled client
-    closes itself once it is unreferenced and has no hold or running work.
+    closes itself once it is unreferenced and has no hold or running work. Its hooks and push middleware must be
+    picklable. Holds, jobs, workers and views cannot be pickled, so pass the token or the data instead.
     """
 
     def __init__(self, endpoints: str | Sequence[str] | None = None, **options: Unpack[Options]) -> None:

@@ -112,7 +112,12 @@ class Queue:
         self._inner = inner
 
     def push(self, payload: Content, **options: Unpack[PushOptions]) -> Pushed:
-        """Enqueues a job. See `PushOptions` for the options."""
+        """Enqueues a job. See `PushOptions` for the options.
+
+        A `str` or `bytes` is stored as it is, and any other payload as JSON: a dataclass or a mapping as an object, an
+        enum as its value, a date or time in ISO 8601, and a `UUID` or `Decimal` as a string. Raises `Invalid` for an
+        iterator, a set, nested `bytes`, NaN, an infinity, or keys that collide, such as `1` and `"1"`.
+        """
         job = NewJob(payload, **options)
         encoded, names = self._inner._encode(job), order_names(self._inner._name, [job])
         return self._run(lambda: self._inner._push(encoded, names))
@@ -278,7 +283,8 @@ class Queue:
 
         With `processes`, handlers run in child processes, which are killed at the time limit, and 5 s after their job's
         cancellation. The handler and all middleware must then be picklable, such as functions at the top level of a
-        module.
+        module. Children ignore SIGTERM and SIGINT, and die with the parent. `on_error` and hooks run in the parent,
+        and receive a handler's exception as a `JobFailed`. Holds that a child acquires are not nested in its job.
         """
         check_handler(handler)
         return Worker(self._run, self._inner, compose(handler, middleware), options, processes)

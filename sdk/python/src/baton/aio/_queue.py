@@ -81,7 +81,12 @@ class Queue:
         self._name = name
 
     async def push(self, payload: Content, **options: Unpack[PushOptions]) -> Pushed:
-        """Enqueues a job. See `PushOptions` for the options."""
+        """Enqueues a job. See `PushOptions` for the options.
+
+        A `str` or `bytes` is stored as it is, and any other payload as JSON: a dataclass or a mapping as an object, an
+        enum as its value, a date or time in ISO 8601, and a `UUID` or `Decimal` as a string. Raises `Invalid` for an
+        iterator, a set, nested `bytes`, NaN, an infinity, or keys that collide, such as `1` and `"1"`.
+        """
         job = NewJob(payload, **options)
         return await self._push(self._encode(job), _push.order_names(self._name, [job]))
 

@@ -27,6 +27,9 @@ import net.javacrumbs.shedlock.support.LockException;
  * to the rest of {@code lockAtLeastFor}. The cluster measures both, so they hold even if the process exits, and the
  * clients' clocks need not agree. ShedLock cannot tell a running task that its lock has expired.
  *
+ * <p>{@code lockAtMostFor} is rounded up to the server's minimum TTL (300 ms by default), must not exceed 49 days, and
+ * can be extended by a leader failover.
+ *
  * <p>{@link Client#close} waits for the tasks that hold a lock, so that they can unlock it.
  *
  * <p>An unlock that meets an outage is retried in the background, until the cluster responds or the
