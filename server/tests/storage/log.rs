@@ -3,7 +3,7 @@
 use std::fs;
 use std::io;
 use std::path::Path;
-use std::sync::mpsc;
+use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
 use batond_storage::wal::{Done, Driver, Log, LogOptions, OpenError, Vote};
@@ -170,6 +170,70 @@ fn purged_segments_are_recycled() {
     assert_eq!(all(&open(disk)).len(), 10);
 }
 
+/// A disk whose syncs of the directory wait while the test holds the gate.
+struct GatedDisk(SimDisk, Arc<Mutex<()>>);
+
+impl Disk for GatedDisk {
+    type File = <SimDisk as Disk>::File;
+
+    fn list(&self) -> io::Result<Vec<String>> {
+        self.0.list()
+    }
+    fn open(&self, name: &str) -> io::Result<Self::File> {
+        self.0.open(name)
+    }
+    fn create(&self, name: &str) -> io::Result<Self::File> {
+        self.0.create(name)
+    }
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        self.0.rename(from, to)
+    }
+    fn remove(&self, name: &str) -> io::Result<()> {
+        self.0.remove(name)
+    }
+    fn sync_dir(&self) -> io::Result<()> {
+        let _open = self.1.lock().expect("the test has not panicked");
+        self.0.sync_dir()
+    }
+    fn is_unlinked(&self, name: &str, file: &Self::File) -> bool {
+        self.0.is_unlinked(name, file)
+    }
+}
+
+/// Appends entries of which three fit into a segment.
+fn append_thirds(log: &Log, indexes: std::ops::Range<u64>) {
+    for index in indexes {
+        append(log, vec![entry(1, index, 18 << 10)]);
+    }
+}
+
+#[test]
+fn an_append_does_not_wait_for_the_segments_of_a_purge() {
+    let gate = Arc::new(Mutex::new(()));
+    let log = open(GatedDisk(SimDisk::new(1), gate.clone()));
+    append_thirds(&log, 0..13);
+    let _closed = gate.lock().expect("the gate");
+    wait(|done| log.purge(id(1, 11), done)).expect("purge");
+    let (done, durable) = done();
+    log.append(vec![entry(1, 13, 10)], done);
+    let result = durable.recv_timeout(Duration::from_secs(60));
+    result.expect("the append is not blocked").expect("append");
+}
+
+#[test]
+fn a_purge_keeps_as_many_spares_as_segments_remain() {
+    let spares_after_purge = |upto| {
+        let disk = SimDisk::new(1);
+        let log = open(disk.clone());
+        append_thirds(&log, 0..30);
+        wait(|done| log.purge(id(1, upto), done)).expect("purge");
+        drop(log);
+        let files = disk.list().expect("list");
+        files.iter().filter(|it| it.starts_with("spare")).count()
+    };
+    assert_eq!([17, 29].map(spares_after_purge), [4, 2]);
+}
+
 #[test]
 fn an_append_with_a_gap_is_rejected_and_changes_nothing() {
     let log = open(SimDisk::new(1));
@@ -230,22 +294,19 @@ fn data_left_in_the_page_cache_by_a_failed_fsync_is_rewritten_on_open() {
 }
 
 #[test]
-fn a_full_disk_sets_space_low_then_stops_the_wal_and_loses_nothing() {
+fn a_full_disk_stops_the_wal_and_loses_nothing() {
     let disk = SimDisk::new(1);
     let log = open(disk.clone());
     append(&log, vec![entry(1, 0, 400)]);
     disk.set_capacity(Some(SMALL));
     let mut acknowledged = 1;
-    let mut warned = false;
     let error = loop {
         match wait(|done| log.append(vec![entry(1, acknowledged, 400)], done)) {
             Ok(()) => acknowledged += 1,
             Err(error) => break error,
         }
-        warned |= log.space_low();
     };
     assert_eq!(error.kind(), io::ErrorKind::StorageFull);
-    assert!(warned, "space_low came before the failure");
     drop(log);
     disk.crash();
     disk.set_capacity(None);

@@ -19,9 +19,10 @@
 //! must end the process. The writer thread fails in the same way, with `NotFound`, once it notices
 //! that its segment is no longer in the directory.
 //!
-//! A full disk is fatal too, but with advance warning. Segments are zero-filled before use, the next one while the current one still
-//! has room. If that fails, [`Log::space_low`] turns true and the WAL continues until the current segment is full. No acknowledged
-//! write is lost, and the member can restart once space is freed.
+//! A full disk is fatal too, but with advance warning. Segments are zero-filled before use, the next
+//! one while the current one still has room. If that fails, the WAL logs a warning and continues
+//! until the current segment is full. No acknowledged write is lost, and the member can restart
+//! once space is freed.
 //!
 //! # Files
 //! Segments are named `<serial>-<first index>.log`, and preallocated files `spare-<n>`. A new WAL starts with a small segment; each
@@ -35,11 +36,11 @@ pub mod fuzz;
 mod record;
 mod recover;
 mod segment;
+mod spares;
 mod writer;
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 use futures_util::future::BoxFuture;
@@ -73,8 +74,6 @@ pub struct LogOptions {
 impl Default for LogOptions {
     fn default() -> Self {
         Self {
-            // With typical entry sizes, two segments alternate: the older one is purged before the newer one is full. No further
-            // segment then has to be zero-filled, which would delay appends.
             segment_bytes: 16 << 20,
             tail_bytes: 2 << 20,
             batch_bytes: 4 << 20,
@@ -205,7 +204,6 @@ struct Shared {
     /// Wakes the writer thread. `work_task` does the same for a writer task.
     work: Condvar,
     work_task: Notify,
-    space_low: AtomicBool,
     tail_bytes: usize,
     /// Reads from a segment, given its name, an offset and a buffer.
     read: ReadFile,
@@ -348,19 +346,13 @@ impl Log {
             }),
             work: Condvar::new(),
             work_task: Notify::new(),
-            space_low: AtomicBool::new(false),
             tail_bytes,
             read: Box::new(move |name, offset, buf| disk.open(name)?.read_at(offset, buf)),
         });
         let thread = match driver {
-            #[allow(clippy::disallowed_methods)] // Production only: the simulation uses a task.
             Driver::Thread => {
-                let shared = shared.clone();
-                let thread = std::thread::Builder::new()
-                    .name("log".to_owned())
-                    .spawn(move || writer.run(&shared))
-                    .map_err(|source| OpenError::io("", source))?;
-                Some(thread)
+                let thread = writer.spawn(shared.clone());
+                Some(thread.map_err(|source| OpenError::io("", source))?)
             }
             Driver::Task { sync } => {
                 tokio::spawn(writer.run_task(shared.clone(), sync));
@@ -400,12 +392,6 @@ impl Log {
             total >= bytes
         });
         first.map_or(0, |batch| batch.first)
-    }
-
-    /// Returns whether preallocating the next segment failed because the disk is full. The WAL keeps working until the current
-    /// segment is full.
-    pub fn space_low(&self) -> bool {
-        self.shared.space_low.load(Ordering::Relaxed)
     }
 
     /// Returns a weak handle that does not keep the WAL open.

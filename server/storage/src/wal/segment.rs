@@ -13,8 +13,6 @@ use crate::{Disk, DiskFile};
 const MAGIC: [u8; 8] = *b"batonlog";
 /// Segment format version. Segments of a newer version are rejected.
 const VERSION: u32 = 1;
-/// Maximum number of bytes zero-filled in one step.
-pub(super) const FILL_BYTES: u64 = 1 << 20;
 
 /// The segment header, stored in the first sector.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,8 +1,8 @@
-//! The WAL writer: writes and syncs batches, and rotates, preallocates and recycles segments.
+//! The WAL writer: writes and syncs batches, and rotates segments.
 
 use std::io;
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::{Arc, mpsc};
+use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
 use batond_base::chaos::{Point, point};
@@ -13,21 +13,20 @@ use tokio::time::Instant;
 use super::entry::{LogState, next_after};
 use super::frame::{PAGE, SECTOR, framed_len, put_batch};
 use super::recover::{Active, BatchLocation, Progress, Segment, SegmentId, recover};
-use super::segment::{FILL_BYTES, Header, segment_len, serial_of, spare_name, spare_of};
+use super::segment::{Header, segment_len, serial_of, spare_of};
+use super::spares::{Chore, FILL_BYTES, Spares};
 use super::{LogOptions, NextBatch, Op, OpenError, Shared};
-use crate::{Disk, DiskFile, out_of_space};
+use crate::{Disk, DiskFile};
 
 /// Length of the first segment.
 const FIRST_SEGMENT_BYTES: u64 = 4 << 20;
 /// Factor by which each segment is larger than the previous one, up to the configured size.
 const GROWTH: u64 = 4;
-/// Maximum number of purged segments kept for recycling. Any others are deleted.
-const SPARES_MAX: usize = 2;
 /// Minimum interval between checks that the segment is still in its directory. A check per batch
 /// would add two system calls to every write.
 const LINK_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The only writer of the WAL's files.
+/// The only writer of the WAL's segments.
 pub(super) struct Writer<D: Disk> {
     disk: Arc<D>,
     pub(super) options: LogOptions,
@@ -42,23 +41,12 @@ pub(super) struct Writer<D: Disk> {
     /// Number of the next batch.
     batch: u64,
     chain: u32,
-    /// Files ready to become a segment, with their lengths.
-    spares: Vec<(String, u64)>,
-    /// The next spare, while it is being zero-filled.
-    filling: Option<Preallocation<D::File>>,
-    /// Write position at which preallocation is retried after the disk was full.
-    retry_fill_at: u64,
-    next_spare: u64,
+    spares: Arc<Spares<D>>,
+    /// Write position at which the writer next asks for a spare.
+    fill_at: u64,
     /// Encoded records of the batch.
     records: Vec<u8>,
     written_bytes: Counter,
-}
-
-struct Preallocation<F> {
-    file: F,
-    name: String,
-    filled: u64,
-    len: u64,
 }
 
 /// A batch that was written and not yet synced.
@@ -94,7 +82,7 @@ impl<D: Disk> Writer<D> {
             if !options.create {
                 return Err(OpenError::Missing);
             }
-            begin(&*disk, options.segment_bytes, &names).map_err(|e| OpenError::io("", e))?;
+            begin(&disk, options.segment_bytes, &names).map_err(|e| OpenError::io("", e))?;
             names = disk.list().map_err(|source| OpenError::io("", source))?;
             segments = self::segments(&names);
         }
@@ -127,7 +115,7 @@ impl<D: Disk> Writer<D> {
         disk.sync_dir()?;
         let mut page = vec![0; position as usize % PAGE];
         file.read_at(position - page.len() as u64, &mut page)?;
-        let mut writer = Self {
+        let writer = Self {
             segment: Arc::new(SegmentId {
                 name,
                 serial: header.serial,
@@ -138,38 +126,51 @@ impl<D: Disk> Writer<D> {
             page,
             batch: active.batch,
             chain: active.chain,
-            spares: Vec::new(),
-            filling: None,
-            retry_fill_at: 0,
-            next_spare: names
-                .iter()
-                .filter_map(|name| spare_of(name))
-                .max()
-                .map_or(0, |number| number + 1),
+            spares: Arc::new(Spares::open(disk.clone(), names)?),
+            // A member that writes little never needs a second segment.
+            fill_at: header.len / 2,
             records: Vec::new(),
             written_bytes: counter!("etcd_disk_wal_write_bytes_total"),
             disk,
             options,
         };
-        for name in names.iter().filter(|name| spare_of(name).is_some()) {
-            let len = writer.disk.open(name)?.len()?;
-            if len >= writer.next_len() && writer.spares.len() < SPARES_MAX {
-                writer.spares.push((name.clone(), len));
-            } else {
-                writer.disk.remove(name)?;
-            }
-        }
+        writer.spares.perform(&Chore {
+            purged: Vec::new(),
+            in_use: segments(names).len(),
+            len: writer.next_len(),
+            fill: false,
+        });
+        writer.spares.check()?;
         Ok(writer)
     }
 
+    /// Starts the writer's thread and the thread for its chores. Both have ended once the returned
+    /// thread has.
+    #[allow(clippy::disallowed_methods)] // Production only: the simulation uses a task.
+    pub(super) fn spawn(self, shared: Arc<Shared>) -> io::Result<JoinHandle<()>> {
+        let (chores, queue) = mpsc::channel();
+        let spares = self.spares.clone();
+        let housekeeping = move || queue.iter().for_each(|chore| spares.perform(&chore));
+        let housekeeper = Builder::new()
+            .name("log-spares".to_owned())
+            .spawn(housekeeping)?;
+        Builder::new().name("log".to_owned()).spawn(move || {
+            let spares = self.spares.clone();
+            self.run(&shared, move |chore| drop(chores.send(chore)));
+            spares.close();
+            // The panic hook has already reported any panic.
+            let _ = housekeeper.join();
+        })
+    }
+
     /// Writes until the last handle is dropped or the log fails.
-    pub(super) fn run(mut self, shared: &Shared) {
+    fn run(mut self, shared: &Shared, delegate: impl Fn(Chore)) {
         let mut next_check = Instant::now();
         while let Some(ops) = shared.wait(self.options.batch_bytes) {
             let written = self.write(&ops, shared);
             let synced = written.and_then(|written| self.sync().map(|()| written));
             let synced = synced.and_then(|it| self.check_link(&mut next_check).map(|()| it));
-            if !self.finish(synced, ops, shared) {
+            if !self.finish(synced, ops, shared, &delegate) {
                 return;
             }
         }
@@ -191,12 +192,13 @@ impl<D: Disk> Writer<D> {
         Ok(())
     }
 
-    /// Like [`run`](Self::run), but as an async task.
+    /// Like [`run`](Self::run), but as an async task, which performs the chores itself.
     pub(super) async fn run_task(
         mut self,
         shared: Arc<Shared>,
         mut sync: Box<dyn FnMut() -> BoxFuture<'static, ()> + Send>,
     ) {
+        let spares = self.spares.clone();
         loop {
             let ops = match shared.take(self.options.batch_bytes) {
                 NextBatch::Ops(ops) => ops,
@@ -209,7 +211,7 @@ impl<D: Disk> Writer<D> {
             let written = self.write(&ops, &shared);
             sync().await;
             let synced = written.and_then(|written| self.sync().map(|()| written));
-            if !self.finish(synced, ops, &shared) {
+            if !self.finish(synced, ops, &shared, |chore| spares.perform(&chore)) {
                 return;
             }
         }
@@ -278,16 +280,25 @@ impl<D: Disk> Writer<D> {
         })
     }
 
-    /// Completes a batch, runs its callbacks, and then retires and preallocates segments. Returns false if the WAL has failed.
-    fn finish(&mut self, synced: io::Result<Written>, mut ops: Vec<Op>, shared: &Shared) -> bool {
+    /// Completes a batch, runs its callbacks, and delegates any chore. Returns false if the WAL has
+    /// failed.
+    fn finish(
+        &mut self,
+        synced: io::Result<Written>,
+        mut ops: Vec<Op>,
+        shared: &Shared,
+        delegate: impl Fn(Chore),
+    ) -> bool {
         let result = synced
             .and_then(|written| self.commit(written, &ops, shared))
             .and_then(|()| {
                 for done in ops.iter_mut().filter_map(|op| op.done.take()) {
                     done(Ok(()));
                 }
-                self.retire(shared)?;
-                self.prepare_next(shared)
+                if let Some(chore) = self.next_chore(shared) {
+                    delegate(chore);
+                }
+                self.spares.check()
             });
         if let Err(error) = &result {
             shared.fail(error, ops);
@@ -326,29 +337,14 @@ impl<D: Disk> Writer<D> {
 
     /// Rotates to a new segment with room for at least `needed` bytes.
     fn begin_segment(&mut self, state: LogState, needed: usize) -> io::Result<Segment> {
-        let len = segment_len(self.next_len(), needed);
-        let spare = loop {
-            if let Some(i) = self.spares.iter().position(|(_, spare)| *spare >= len) {
-                break self.spares.swap_remove(i);
-            }
-            if self
-                .filling
-                .as_ref()
-                .is_none_or(|filling| filling.len < len)
-            {
-                self.drop_filling()?;
-                self.start_filling(len)?;
-            }
-            self.fill_up_to(u64::MAX)?;
-        };
-        let header = Header {
+        let mut header = Header {
             serial: self.segment.serial + 1,
-            len: spare.1,
+            len: segment_len(self.next_len(), needed),
             batch: self.batch,
             chain: self.chain,
             state,
         };
-        self.file = make_segment(&*self.disk, &spare.0, &header)?;
+        self.file = self.spares.make_segment(&mut header)?;
         self.segment = Arc::new(SegmentId {
             name: header.name(),
             serial: header.serial,
@@ -356,7 +352,7 @@ impl<D: Disk> Writer<D> {
         self.len = header.len;
         self.position = SECTOR as u64;
         self.page = header.encode();
-        self.retry_fill_at = 0;
+        self.fill_at = 0;
         Ok(Segment {
             id: self.segment.clone(),
             len: header.len,
@@ -364,118 +360,23 @@ impl<D: Disk> Writer<D> {
         })
     }
 
-    /// Frees the segments whose entries are all purged. Removes them one at a time, oldest first, so that a power failure never
-    /// leaves a gap in the sequence.
-    fn retire(&mut self, shared: &Shared) -> io::Result<()> {
-        loop {
-            let segment = {
-                let content = &mut shared.inner.lock().content;
-                let purged = next_after(content.state.purged);
-                if content.segments.len() < 2 || content.segments[0].next_index > purged {
-                    return Ok(());
-                }
-                content.segments.remove(0)
-            };
-            assert_ne!(
-                segment.id, self.segment,
-                "the active segment is being retired"
-            );
-            point(Point::PurgeBeforeRemove);
-            if segment.len >= self.next_len() && self.spares.len() < SPARES_MAX {
-                let name = self.spare_name();
-                self.disk.rename(&segment.id.name, &name)?;
-                self.spares.push((name, segment.len));
-            } else {
-                self.disk.remove(&segment.id.name)?;
-            }
-            point(Point::PurgeAfterRemove);
-            self.disk.sync_dir()?;
+    /// Takes the segments whose entries are all purged out of the log, and asks for a spare if that
+    /// is due. The request is repeated, because a full disk may have room again.
+    fn next_chore(&mut self, shared: &Shared) -> Option<Chore> {
+        let content = &mut shared.inner.lock().content;
+        let first = next_after(content.state.purged);
+        let (_active, older) = content.segments.split_last()?;
+        let purged = older.iter().take_while(|it| it.next_index <= first).count();
+        let fill = self.position >= self.fill_at;
+        if fill {
+            self.fill_at = self.position + FILL_BYTES;
         }
-    }
-
-    /// Zero-fills the next segment incrementally while the second half of the current one is written.
-    fn prepare_next(&mut self, shared: &Shared) -> io::Result<()> {
-        let half = self.len / 2;
-        if !self.spares.is_empty() {
-            shared.space_low.store(false, Ordering::Relaxed);
-            return Ok(());
-        }
-        if self.position < half.max(self.retry_fill_at) {
-            return Ok(());
-        }
-        let mut step = || {
-            if self.filling.is_none() {
-                self.start_filling(self.next_len())?;
-            }
-            let next = self.filling.as_ref().map_or(0, |next| next.len);
-            self.fill_up_to(next * (self.position - half) / half)
-        };
-        match step() {
-            Err(error) if out_of_space(&error) => {
-                tracing::warn!(%error, "not enough disk space for the next WAL segment");
-                shared.space_low.store(true, Ordering::Relaxed);
-                self.retry_fill_at = self.position + FILL_BYTES;
-                self.drop_filling()
-            }
-            result => {
-                shared.space_low.store(false, Ordering::Relaxed);
-                result
-            }
-        }
-    }
-
-    fn start_filling(&mut self, len: u64) -> io::Result<()> {
-        let name = self.spare_name();
-        self.filling = Some(Preallocation {
-            file: self.disk.create(&name)?,
-            name,
-            filled: 0,
-            len,
-        });
-        Ok(())
-    }
-
-    /// Zero-fills one more step towards offset `end`, and turns the file into a spare once it is complete.
-    fn fill_up_to(&mut self, end: u64) -> io::Result<()> {
-        let Some(mut filling) = self.filling.take() else {
-            return Ok(());
-        };
-        let result = filling.step(end);
-        if result.is_ok() && filling.filled == filling.len {
-            self.spares.push((filling.name, filling.len));
-        } else {
-            self.filling = Some(filling);
-        }
-        result
-    }
-
-    fn drop_filling(&mut self) -> io::Result<()> {
-        match self.filling.take() {
-            Some(filling) => self.disk.remove(&filling.name),
-            None => Ok(()),
-        }
-    }
-
-    fn spare_name(&mut self) -> String {
-        self.next_spare += 1;
-        spare_name(self.next_spare - 1)
-    }
-}
-
-impl<F: DiskFile> Preallocation<F> {
-    /// Writes and syncs one step of zeros. This blocks appends, so it writes only as much as is needed to reach `end`.
-    fn step(&mut self, end: u64) -> io::Result<()> {
-        const ZEROS: &[u8] = &[0; 128 << 10];
-        let end = end.min(self.len).min(self.filled + FILL_BYTES);
-        if self.filled >= end {
-            return Ok(());
-        }
-        while self.filled < end {
-            let len = ZEROS.len().min((self.len - self.filled) as usize);
-            self.file.write_at(self.filled, &ZEROS[..len])?;
-            self.filled += len as u64;
-        }
-        self.file.sync()
+        (fill || purged > 0).then(|| Chore {
+            purged: content.segments.drain(..purged).collect(),
+            in_use: content.segments.len(),
+            len: self.next_len(),
+            fill,
+        })
     }
 }
 
@@ -490,39 +391,17 @@ pub(super) fn segments(names: &[String]) -> Vec<(u32, String)> {
 }
 
 /// Creates the first segment of a new WAL.
-fn begin<D: Disk>(disk: &D, segment_bytes: u64, names: &[String]) -> io::Result<()> {
+fn begin<D: Disk>(disk: &Arc<D>, segment_bytes: u64, names: &[String]) -> io::Result<()> {
     for name in names.iter().filter(|name| spare_of(name).is_some()) {
         disk.remove(name)?;
     }
-    let header = Header {
+    let mut header = Header {
         serial: 1,
         len: segment_len(segment_bytes.min(FIRST_SEGMENT_BYTES), 0),
         batch: 1,
         chain: 0,
         state: LogState::default(),
     };
-    let mut filling = Preallocation {
-        name: spare_name(0),
-        file: disk.create(&spare_name(0))?,
-        filled: 0,
-        len: header.len,
-    };
-    while filling.filled < filling.len {
-        filling.step(u64::MAX)?;
-    }
-    make_segment(disk, &filling.name, &header).map(|_| ())
-}
-
-/// Turns a spare into a segment. The file is renamed only after its header is durable.
-fn make_segment<D: Disk>(disk: &D, spare: &str, header: &Header) -> io::Result<D::File> {
-    let mut file = disk.open(spare)?;
-    let mut page = header.encode();
-    page.resize(PAGE, 0);
-    file.write_at(0, &page)?;
-    file.sync()?;
-    point(Point::SegmentBeforeRename);
-    disk.rename(spare, &header.name())?;
-    point(Point::SegmentAfterRename);
-    disk.sync_dir()?;
-    Ok(file)
+    let spares = Spares::open(disk.clone(), &[])?;
+    spares.make_segment(&mut header).map(drop)
 }
