@@ -382,6 +382,11 @@ impl History {
         resource.is_contended |= previous.is_some_and(|it| self.holds[*it].replica != replica);
     }
 
+    /// Returns the time of the first grant to a replica.
+    pub(crate) fn first_acquisition(&self) -> Option<Nanos> {
+        Some(self.holds.iter().find(|it| it.replica.is_some())?.from)
+    }
+
     /// Returns the faults that hit a holder.
     pub fn hits(&self) -> impl Iterator<Item = &Fault> {
         self.faults.iter().filter(|fault| {

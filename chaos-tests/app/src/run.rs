@@ -160,7 +160,7 @@ impl Run<'_> {
             self.observer.stage = "running without faults".to_owned();
             self.observer.sleep(options.seconds * SECOND).await?;
         }
-        let began = self.observer.history.holds[0].from;
+        let began = self.observer.history.first_acquisition().unwrap_or(0);
         let mut has_violation = scope == Scope::Faults && self.inject_faults(plan, began).await?;
         let gaps = coverage::gaps(&self.observer.history, plan);
         // The outage comes last, because a later kill would restart a replica that has given up.
@@ -223,8 +223,7 @@ impl Run<'_> {
             start_up::kill_holders(observer, options, plan, deadline).await?;
         }
         let left = deadline.saturating_sub(observer.now());
-        let has_acquired =
-            |it: &mut Observer| it.history.holds.iter().any(|hold| hold.replica.is_some());
+        let has_acquired = |it: &mut Observer| it.history.first_acquisition().is_some();
         if observer.wait_until(left, has_acquired).await? {
             return Ok(true);
         }

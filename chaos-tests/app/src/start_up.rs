@@ -10,7 +10,7 @@ use baton_dev_cluster::proxy::Mode;
 use rustix::process::Signal;
 
 use crate::fault_kind::FaultKind;
-use crate::history::{Fault, History, Kind, MILLISECOND, Nanos, SECOND};
+use crate::history::{Fault, History, IDLE_MAX, Kind, MILLISECOND, Nanos, SECOND};
 use crate::message::Message;
 use crate::nemesis;
 use crate::observer::Observer;
@@ -22,8 +22,6 @@ use crate::trace::Trace;
 
 /// The start-up ends this long after the first acquisition, or after the last awaited hold.
 const QUIET: Nanos = 2 * SECOND;
-/// Time beyond the TTL for which a killed holder's expiry, or a task's next write, is awaited.
-const HOLD_TIMEOUT: Nanos = 10 * SECOND;
 /// Number of kills for all locks. It is low, because most locks are not for the start-up.
 const LOCK_KILLS: u64 = 3;
 /// Number of kills for all run-once tasks, unless `--seconds` leaves time for more.
@@ -51,7 +49,7 @@ pub async fn kill_holders(
     while observer.now() < end.unwrap_or(deadline) {
         let message = trace.next(observer).await?;
         let history = &observer.history;
-        let is_first = end.is_none() && history.holds.iter().any(|it| it.replica.is_some());
+        let is_first = end.is_none() && history.first_acquisition().is_some();
         if is_first || end.is_some() && is_waiting(history) {
             end = Some(history.now + QUIET);
         }
@@ -61,7 +59,14 @@ pub async fn kill_holders(
         let resource = history.holds[hold].resource;
         let number = *writes.entry(hold).and_modify(|it| *it += 1).or_insert(1);
         let goal = goals.entry(resource).or_insert(only.unwrap_or(1));
-        if number != *goal || !plan.targets(&history.group_of_hold(hold)) {
+        // The name of a group is not final yet, but it is always a prefix.
+        let name = &history.resources[resource].name;
+        if number != *goal
+            || plan
+                .only
+                .as_ref()
+                .is_some_and(|it| !name.starts_with(&it.on))
+        {
             continue;
         }
         let is_task = history.resources[resource].is_run_once();
@@ -88,13 +93,15 @@ pub async fn kill_holders(
     Ok(())
 }
 
-/// Whether a killed holder's lease has yet to expire, or a run-once task may still write.
+/// Whether a killed holder's lease has yet to expire, or a run-once task is unfinished.
 fn is_waiting(history: &History) -> bool {
     let last_kill = history.faults.last().map(|it| it.until);
-    let since = last_kill.unwrap_or(history.holds[0].from);
-    let mut holds = history.open.iter().map(|it| &history.holds[*it]);
-    history.now < since + history.ttl * SECOND + HOLD_TIMEOUT
-        && holds.any(|it| it.is_hit || history.resources[it.resource].is_run_once())
+    let since = last_kill.or(history.first_acquisition()).unwrap_or(0);
+    let tasks = history.resources.iter().filter(|it| it.is_run_once());
+    let mut attempts = tasks.filter_map(|it| history.holds_of(it).next_back());
+    history.now < since + history.ttl * SECOND + IDLE_MAX
+        && (history.open.iter().any(|it| history.holds[*it].is_hit)
+            || attempts.any(|it| it.normal_duration().is_none()))
 }
 
 /// Returns the hold under which a message can change data. A task takes precedence over a lock.

@@ -10,10 +10,6 @@ use crate::position::{Destination, Position, Stream};
 const SAMPLES: usize = 32;
 /// Number of messages within which the work of a long-lived holder is assumed to repeat.
 const CYCLE_MAX: usize = 16;
-/// Number of likely positions that are tried for each unlikely one.
-const UNLIKELY: usize = 4;
-/// Number of positions at the end of a hold that are tried before any at its start.
-const TAIL: usize = 3;
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Connection {
@@ -40,8 +36,12 @@ impl Sample {
     /// Returns the number of units of work. In a long-lived hold, each is a burst of messages.
     fn units(&self) -> usize {
         let mean_gap = SECOND / self.times.len().max(1) as Nanos;
-        let bursts = self.times.chunk_by(|a, b| b - a < mean_gap / 2);
-        bursts.count().max(1)
+        let bursts = self.times.chunk_by(|a, b| b - a < mean_gap).count();
+        // A slow response splits a burst, which the number of effects can correct.
+        let mut counts = self.counts.iter();
+        let effects = counts.find(|(it, _)| it.destination == Destination::Effect);
+        let units = effects.map_or(bursts, |(_, count)| bursts.min(*count).max(bursts / 3));
+        units.max(1)
     }
 }
 
@@ -95,8 +95,7 @@ impl Sweep {
         lengths
     }
 
-    /// Returns the known positions, the most promising first. A hold usually ends with its write and begins with its check,
-    /// so the order is from both ends inwards.
+    /// Returns the known positions, the most promising first. A hold usually ends with its write.
     fn positions(&self, is_long_lived: bool) -> Vec<Position> {
         let mut streams = BTreeMap::<Stream, Vec<usize>>::new();
         for (stream, length) in self.samples.iter().flat_map(|it| self.lengths(it)) {
@@ -109,16 +108,8 @@ impl Sweep {
             let is_unlikely =
                 stream.is_shared || matches!(stream.to, Destination::File | Destination::Effect);
             for number in (1..=longest).take_while(|it| !is_long_lived || *it <= CYCLE_MAX) {
-                let rank = match median.checked_sub(number) {
-                    _ if is_long_lived => number - 1,
-                    Some(distance) => distance.min(TAIL + number - 1),
-                    None => (number - median) * UNLIKELY,
-                };
-                let rank = if is_unlikely {
-                    1 + rank * UNLIKELY
-                } else {
-                    rank
-                };
+                let best = if is_long_lived { 1 } else { median };
+                let rank = (is_unlikely, number.abs_diff(best));
                 ranked.push((
                     rank,
                     Position {
@@ -162,7 +153,7 @@ impl Sweep {
     }
 
     /// Returns the first of the positions that this kind of fault has tried least often.
-    /// Unless `wanted` is empty, the choice is limited to it.
+    /// Those in `wanted` take precedence.
     pub fn next(
         &mut self,
         kind: FaultKind,
