@@ -25,6 +25,8 @@ pub struct Sample {
     counts: BTreeMap<Connection, usize>,
     /// The time of each message, if the hold is long-lived.
     times: Vec<Nanos>,
+    /// The number of the replica's effects, under any hold, if the hold is long-lived.
+    pub effects: usize,
 }
 
 impl Sample {
@@ -33,15 +35,16 @@ impl Sample {
         self.times.extend(time);
     }
 
-    /// Returns the number of units of work. In a long-lived hold, each is a burst of messages.
+    /// Returns the number of units of work. In a long-lived hold, each is an effect, or else a
+    /// burst of messages.
     fn units(&self) -> usize {
         let mean_gap = SECOND / self.times.len().max(1) as Nanos;
         let bursts = self.times.chunk_by(|a, b| b - a < mean_gap).count();
-        // A slow response splits a burst, which the number of effects can correct.
-        let mut counts = self.counts.iter();
-        let effects = counts.find(|(it, _)| it.destination == Destination::Effect);
-        let units = effects.map_or(bursts, |(_, count)| bursts.min(*count).max(bursts / 3));
-        units.max(1)
+        // A slow response splits a burst, so effects are the better measure unless they are rare.
+        match self.effects {
+            0 => bursts.max(1),
+            effects => effects.max(bursts / 5),
+        }
     }
 }
 

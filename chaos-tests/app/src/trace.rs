@@ -230,6 +230,11 @@ impl Trace {
                         .iter()
                         .any(|it| is_sender(*it) && target.includes(history, *it)),
                 );
+                for (hold, sample) in &mut samples {
+                    let is_own = history.holds[*hold].replica == Some(message.replica);
+                    let is_effect = message.destination == Destination::Effect;
+                    sample.effects += usize::from(is_long_lived && is_own && is_effect);
+                }
                 for (hold, sample) in samples.iter_mut().filter(|(hold, _)| is_sender(**hold)) {
                     first_message.get_or_insert(now);
                     if is_long_lived {
