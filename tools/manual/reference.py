@@ -112,6 +112,8 @@ def metrics_in_source() -> dict[str, str]:
 
 def metrics_page() -> Iterator[str]:
     described = sorted(re.findall(r"^# HELP (\S+) (.*)\n# TYPE \1 (\w+)", scrape(), re.MULTILINE))
+    # Whether this one has a sample yet depends on timing.
+    described = [metric for metric in described if metric[0] != "baton_full_comparisons_total"]
     others = metrics_in_source()
     for name, _, _ in described:
         others.pop(name, None)
