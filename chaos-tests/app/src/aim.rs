@@ -254,7 +254,7 @@ impl<'a> Aim<'a> {
             let active = self.groups.iter().filter(|(name, group)| {
                 self.is_eligible(name, history) && group.is_active(name, history)
             });
-            if self.is_overtime && active.clone().next().is_none() {
+            if self.is_overtime && !self.groups.keys().any(|it| self.is_eligible(it, history)) {
                 break;
             }
             // A trace can wait for the next hold of a periodic group.

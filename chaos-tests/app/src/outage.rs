@@ -109,7 +109,7 @@ pub async fn judge(observer: &mut Observer, options: &Options) -> Result<Judgeme
         for replica in observer.application() {
             nemesis::restore(observer, replica);
         }
-        if !judgement.violations.is_empty() {
+        if !judgement.violations.is_empty() || !judgement.inconclusive.is_empty() {
             break;
         }
     }

@@ -50,7 +50,7 @@ pub async fn kill_holders(
         let message = trace.next(observer).await?;
         let history = &observer.history;
         let is_first = end.is_none() && history.first_acquisition().is_some();
-        if is_first || end.is_some() && is_waiting(history) {
+        if is_first || end.is_some() && is_waiting(history, options) {
             end = Some(history.now + QUIET);
         }
         let Some((hold, write)) = message.and_then(|it| Some((writer(history, &it)?, it))) else {
@@ -94,12 +94,14 @@ pub async fn kill_holders(
 }
 
 /// Whether a killed holder's lease has yet to expire, or a run-once task is unfinished.
-fn is_waiting(history: &History) -> bool {
+fn is_waiting(history: &History, options: &Options) -> bool {
     let last_kill = history.faults.last().map(|it| it.until);
     let since = last_kill.or(history.first_acquisition()).unwrap_or(0);
+    // After some kills, the next attempt has to wait for a restart.
+    let timeout = last_kill.map_or(IDLE_MAX, |_| options.timeout * SECOND);
     let tasks = history.resources.iter().filter(|it| it.is_run_once());
     let mut attempts = tasks.filter_map(|it| history.holds_of(it).next_back());
-    history.now < since + history.ttl * SECOND + IDLE_MAX
+    history.now < since + history.ttl * SECOND + timeout
         && (history.open.iter().any(|it| history.holds[*it].is_hit)
             || attempts.any(|it| it.normal_duration().is_none()))
 }

@@ -29,8 +29,8 @@ pub struct Suspect {
     cause: String,
     /// Whether the replica has ever waited in a queue's line of idle workers.
     waits_for_jobs: bool,
-    /// Whether the replica has asked again, and only its effects are missing.
-    has_asked: bool,
+    /// The state of the replica's work, if it has asked again and only its effects are missing.
+    work: Option<State>,
 }
 
 /// The requests of the replicas for one group, oldest first.
@@ -100,20 +100,22 @@ impl Usage<'_> {
         let exits = Vec::from_iter(history.exits.iter().filter(|it| it.replica == replica));
         let is_restarted = exits.last().is_some_and(|it| it.at > last.from);
         let has_asked = end(history, last) > history.settled(outage);
-        let suspect = |cause: &Fault| Suspect {
+        let suspect = |cause: &Fault, work| Suspect {
             replica,
             group: group.clone(),
             resource: last.resource,
             cause: format!("the {} fault at {}", cause.kind.name(), seconds(cause.from)),
             waits_for_jobs: own.iter().any(|it| it.is_idle_worker),
-            has_asked,
+            work,
         };
         if is_restarted || has_asked {
-            let resources = Vec::from_iter(self.resources());
+            let state = self
+                .work
+                .state(&Vec::from_iter(self.resources()), Some(replica));
             let is_silent = !is_restarted
                 && exits.iter().all(|it| it.at < outage.from)
-                && self.work.state(&resources, Some(replica)) == State::Stopped;
-            return is_silent.then(|| suspect(outage));
+                && matches!(state, State::Stopped | State::Unknown);
+            return is_silent.then(|| suspect(outage, Some(state)));
         }
 
         // A lock that each process takes at its start does not come again.
@@ -132,7 +134,7 @@ impl Usage<'_> {
             && progress::is_abandoned(history, &history.resources[last.resource]);
         let is_expected =
             (is_in_use || is_abandoned) && 2 * pause <= timeout && !self.has_moved_on(last, group);
-        is_expected.then(|| suspect(cause))
+        is_expected.then(|| suspect(cause, None))
     }
 
     fn resources(&self) -> BTreeSet<usize> {
@@ -204,7 +206,7 @@ impl Usage<'_> {
 fn had_chance(history: &History, suspect: &Suspect, timeout: Nanos) -> bool {
     let resource = &history.resources[suspect.resource];
     let is_old = |at: Nanos| at + timeout / 2 < history.now;
-    if suspect.has_asked {
+    if suspect.work.is_some() {
         let began = history.outage().map_or(0, |it| it.from);
         let mut holds = (0..history.holds.len()).filter_map(|index| {
             let hold = &history.holds[index];
@@ -244,7 +246,7 @@ pub fn check(history: &History, timeout: Nanos, group: Option<&GroupName>) -> Ju
             Kind::Lock | Kind::Key => "locking or campaigning for",
         };
         let (name, cause) = (history.replica_name(suspect.replica), suspect.cause);
-        let what = match suspect.has_asked {
+        let what = match suspect.work.is_some() {
             true => format!(
                 "{name} has acquired {resource} again, but has reported no effect since {cause}"
             ),
@@ -255,7 +257,12 @@ pub fn check(history: &History, timeout: Nanos, group: Option<&GroupName>) -> Ju
                 duration(timeout),
             ),
         };
-        judgement.violated(Violation::new(what).at(history.now));
+        match suspect.work {
+            Some(State::Unknown) => judgement.inconclusive.push(format!(
+                "{what}. It is stuck or out of work: give it work for the whole run"
+            )),
+            _ => judgement.violated(Violation::new(what).at(history.now)),
+        }
     }
     judgement
 }

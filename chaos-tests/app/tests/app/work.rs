@@ -135,6 +135,18 @@ fn the_work_on_one_shard_does_not_excuse_another() {
 }
 
 #[test]
+fn a_replica_without_an_effect_is_inconclusive_if_effects_were_rare() {
+    let (mut run, _) = reelection(40);
+    run.wait(30);
+    let group = recovery::suspects(&run.history, TIMEOUT).remove(0).group;
+    let judgement = recovery::check(&run.history, TIMEOUT, Some(&group));
+    assert_eq!(
+        Verdict::of(vec![judgement], &[]).outcome,
+        Outcome::Inconclusive
+    );
+}
+
+#[test]
 fn a_standby_is_judged_by_its_effects_once_it_leads() {
     for (phases, violations) in [("", 1), ("done", 0)] {
         let (mut run, token) = reelection(0);
