@@ -91,8 +91,6 @@ impl Relations {
 pub struct Tags {
     /// Whether an acknowledgement has pushed the job.
     pub is_follow_up: bool,
-    /// Whether it was pushed with a delay. Any other delayed follow-up counts as in backoff.
-    pub is_scheduled: bool,
     /// See [`Relations::allows_dead_parts`].
     pub allows_dead_parts: bool,
     /// Hash of the deduplication key, by which a push finds the record of the completed job.
@@ -135,15 +133,10 @@ impl Tags {
             Some(tag)
         };
         let [after, part_of, tenant, key] = b"aptk".map(|letter| take(letter).unwrap_or(0));
-        let [allows_dead_parts, is_scheduled, is_follow_up] = b"dsf".map(|letter| {
-            let before = rest.strip_suffix(&[b'.', letter]);
-            rest = before.unwrap_or(rest);
-            before.is_some()
-        });
+        let without_flag = rest.strip_suffix(b".d");
         Self {
-            is_follow_up,
-            is_scheduled,
-            allows_dead_parts,
+            is_follow_up: without_flag.unwrap_or(rest).ends_with(b".f"),
+            allows_dead_parts: without_flag.is_some(),
             key,
             tenant,
             part_of,
@@ -154,11 +147,7 @@ impl Tags {
 
 impl fmt::Display for Tags {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let flags = [
-            (".f", self.is_follow_up),
-            (".s", self.is_scheduled),
-            (".d", self.allows_dead_parts),
-        ];
+        let flags = [(".f", self.is_follow_up), (".d", self.allows_dead_parts)];
         let mut flags = flags.into_iter().filter(|(_, is_set)| *is_set);
         flags.try_for_each(|(flag, _)| f.write_str(flag))?;
         let tags = [
@@ -187,7 +176,6 @@ mod tests {
             let names = [(); 3].map(|()| "é.t/".repeat(rng.random_range(0..3)));
             let tags = Tags {
                 is_follow_up: rng.random(),
-                is_scheduled: rng.random(),
                 allows_dead_parts: rng.random(),
                 key: rng.random_range(0..2),
                 ..Tags::of_names(names.each_ref().map(String::as_str))

@@ -84,7 +84,8 @@ impl Queue {
         mut step: QueueStep,
         note: &impl Message,
     ) -> Result<QueueStepOutcome, RpcError> {
-        if must_defer_claims(coordinator, &step) {
+        let is_deferred = !step.claims.is_empty() && must_defer_claims(coordinator, &step);
+        if is_deferred {
             step.claims.clear();
         }
         let (priority, cost) = (Priority::of_step(&step), stored_bytes(&step, pair_cost(0)));
@@ -93,7 +94,8 @@ impl Queue {
             Box::pin(space_for_acks(coordinator, &step, cost)).await?;
         }
         let committed = coordinator.rpc.write_planned(&caller, step, priority, 0);
-        let outcome = committed.await?.response;
+        let mut outcome = committed.await?.response;
+        outcome.result.is_incomplete |= is_deferred;
         let bytes: usize = outcome.jobs.iter().map(Message::encoded_len).sum();
         if bytes as u64 > BRIEF_BYTES {
             core_thread::leave().await;

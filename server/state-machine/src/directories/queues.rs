@@ -178,7 +178,7 @@ impl Queues {
             None => self.by_name.entry(name.into()).or_default(),
         };
         if tags.is_follow_up {
-            queue.follow_ups.update(dir, tail, tags, is_live);
+            queue.follow_ups.update(dir, tail, tags.tenant, is_live);
         }
         // A key with a tenant or a set may be the only one of that tenant or set.
         let entries = match (&role, tags.tenant | tags.part_of | tags.after) {

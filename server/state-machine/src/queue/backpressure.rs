@@ -2,15 +2,14 @@
 //!
 //! Follow-ups that leave their *target* full put a [`Hold`] on the tenant of their job in its
 //! *source* queue. The hold is *active* while the target is full and follow-ups of the tenant
-//! [wait](FollowUps::waiting) there. That follows from the state, and the key is deleted to wake
-//! idle workers. A job can be in backoff for days, so an acknowledgement that leaves the tenant
-//! only such follow-ups deletes the key too: they hold back a source only while the target fails.
+//! [wait](FollowUps::waiting) there. That follows from the state, and the key is deleted only to
+//! wake idle workers.
 //!
 //! The target's handlers may wait for a job of the source, so a held tenant gets a *turn* of one
 //! claim every [`TURN_MS`] while the target is *stuck*: it has had claims for that long without an
-//! acknowledgement, either at all or for this tenant. The tenant's follow-ups in backoff count as
-//! claims. A target that is itself held is stuck if a queue that it waits for is. A source does not
-//! wait for a target that waits for the source, directly or through other queues.
+//! acknowledgement, either at all or for this tenant. A target that is itself held is stuck if a
+//! queue that it waits for is. A source does not wait for a target that waits for the source,
+//! directly or through other queues.
 //!
 //! A quota also protects other users of the store. Far beyond it, a target is *overrun*: its holds
 //! are active whatever its follow-ups do, even in a cycle, and their turns depend only on time.
@@ -95,7 +94,7 @@ struct Target<'a> {
     name: &'a str,
     holds: &'a BTreeSet<Hold>,
     follow_ups: &'a FollowUps,
-    /// The queues with claims or follow-ups in backoff, among the target and those that it waits for.
+    /// The queues with claims, among the target and those that it waits for.
     busy: Vec<Busy<'a>>,
     is_overrun: bool,
 }
@@ -140,11 +139,10 @@ impl<'a> Pressure<'a> {
         };
         let next = |queue| full(queue).map(|(target, _)| target);
         let busy = |queue: &str| {
-            let (keys, follow_ups) = (Keys::new(queue).ok()?, state.follow_ups(queue));
-            let has_claims = state.claims(&keys) > 0;
-            (has_claims || follow_ups.has_backoff()).then(|| Busy {
-                follow_ups,
-                is_stuck: has_claims && state.next_turn(&progress_key(&keys), archive) <= now,
+            let keys = Keys::new(queue).ok().filter(|it| state.claims(it) > 0)?;
+            Some(Busy {
+                follow_ups: state.follow_ups(queue),
+                is_stuck: state.next_turn(&progress_key(&keys), archive) <= now,
             })
         };
         let targets = full(source.name()).filter_map(|(name, holds)| {
@@ -184,11 +182,7 @@ impl<'a> Pressure<'a> {
             if target.busy.is_empty() && !target.is_overrun {
                 return false;
             }
-            let is_stuck = |it: &Busy<'_>| {
-                it.is_stuck
-                    || it.follow_ups.claims(hold.waiting) > 0
-                    || it.follow_ups.in_backoff(hold.waiting) > 0
-            };
+            let is_stuck = |it: &Busy<'_>| it.is_stuck || it.follow_ups.claims(hold.waiting) > 0;
             let key = hold.key(self.source, target.name);
             match self.state.next_turn(&key, self.archive) {
                 PASSED => true,
@@ -348,20 +342,15 @@ impl State {
                 continue;
             }
             let tenant = Tags::of(feed.job).tenant;
-            let follow_ups = self.follow_ups(target);
-            let waiting = feed.added().map(|job| {
-                let tag = match &*job.tenant {
-                    "" => tenant,
-                    name => Tags::hash(name),
-                };
-                match job.due {
-                    0 => (follow_ups.waiting(tag), tag),
-                    // No acknowledgement of a delayed job would end a wait for those in backoff.
-                    _ => (follow_ups.ready(tag), tag),
-                }
+            let waiting = feed.added().map(|job| match &*job.tenant {
+                "" => tenant,
+                name => Tags::hash(name),
             });
             // The follow-ups may name several tenants. The one with the most drains last.
-            if let Some((_, waiting)) = waiting.max().filter(|it| it.0 > 0 || is_overrun) {
+            let waiting = waiting
+                .map(|tag| (self.follow_ups(target).waiting(tag), tag))
+                .max();
+            if let Some((_, waiting)) = waiting.filter(|it| it.0 > 0 || is_overrun) {
                 let key = Hold { tenant, waiting }.key(source, target);
                 if !self.exists(&key) {
                     turns.insert(key, Some(now.saturating_add(TURN_MS)));
@@ -405,14 +394,7 @@ impl State {
         if acknowledged.clone().next().is_some() {
             self.restart_clock(keys, step.now, archive, &mut turns);
         }
-        let tenants = follow_ups_by_tenant(acknowledged.map(|it| &it.id));
-        for &tenant in tenants.keys() {
-            if self.follow_ups(keys.name()).ready(tenant) == 0 && !self.is_overrun(keys.name()) {
-                let holds = self.holds_waiting_for(keys.name(), tenant);
-                turns.extend(holds.map(|(.., key)| (key, None)));
-            }
-        }
-        let tenants = tenants.into_keys();
+        let tenants = follow_ups_by_tenant(acknowledged.map(|it| &it.id)).into_keys();
         let tenants = tenants.filter(|it| !is_held(pressure.as_ref(), *it));
         self.postpone_turns(keys, tenants, step.now, archive, &mut turns);
         self.write_turns(turns, archive, changes);
@@ -473,27 +455,16 @@ impl State {
             self.restart_clock(keys, now, archive, &mut turns);
         }
         let (follow_ups, mut first) = (self.follow_ups(keys.name()), Vec::new());
-        // Jobs that keep coming back from backoff must not postpone the turn for ever.
-        let fresh = follow_ups_by_tenant(ids.iter().filter(|id| !self.may_be_retry(keys, id)));
         for (tenant, claimed) in follow_ups_by_tenant(ids.iter()) {
             if follow_ups.waiting(tenant) == 0 && !self.is_overrun(keys.name()) {
                 let holds = self.holds_waiting_for(keys.name(), tenant);
                 turns.extend(holds.map(|(.., key)| (key, None)));
-            } else if follow_ups.claims(tenant) == claimed
-                && fresh.contains_key(&tenant)
-                && !is_held(pressure.as_ref(), tenant)
-            {
+            } else if follow_ups.claims(tenant) == claimed && !is_held(pressure.as_ref(), tenant) {
                 first.push(tenant);
             }
         }
         self.postpone_turns(keys, first.into_iter(), now, archive, &mut turns);
         self.write_turns(turns, archive, changes);
-    }
-
-    /// Whether a claimed follow-up may have been in backoff, because its entry is newer than its payload.
-    fn may_be_retry(&self, keys: &Keys, id: &str) -> bool {
-        let created = |dir| self.create_revision(&keys.key(dir, id));
-        !Tags::of(id).is_scheduled && created(Dir::Item) > created(Dir::Body)
     }
 
     /// Deletes holds of a target that is no longer full.

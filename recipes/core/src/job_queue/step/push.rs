@@ -69,7 +69,6 @@ pub(super) fn id_tags(job: &QueuePush, has_key_tags: bool, is_follow_up: bool) -
     match has_key_tags {
         true => Tags {
             is_follow_up,
-            is_scheduled: is_follow_up && job.due > 0,
             key: Tags::hash(&job.key),
             ..tags(job)
         },

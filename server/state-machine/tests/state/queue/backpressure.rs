@@ -115,42 +115,15 @@ fn delayed_follow_ups_hold_back_nobody() {
 }
 
 #[test]
-fn a_failing_target_gives_its_source_only_turns() {
-    for group in ["", "g"] {
-        let mut world = fed(QueuePush {
-            group: group.into(),
-            ..job("fails")
-        });
-        while let [job] = &world.take_from(1, 0, 1)[..] {
-            world.step(in_queue(1, finish(std::slice::from_ref(job), Action::Fail)));
-        }
-        let claims = [0, TURN_MS].map(|it| world.take_from(0, it, 9).len());
-        assert_eq!(claims, [0, 1]);
-    }
-}
-
-#[test]
-fn follow_ups_that_keep_postponing_themselves_do_not_postpone_the_turn() {
-    let mut world = overfilled();
-    for after in (0..TURN_MS).step_by(1000) {
-        for _ in 0..4 {
-            let mut step = finish(&world.take_from(1, after, 1), Action::Return);
-            step.finish[0].retry_ms = Some(1000);
-            world.step_after(after, in_queue(1, step));
-        }
-    }
-    assert_eq!(world.take_from(0, TURN_MS, 9).len(), 1);
-}
-
-#[test]
-fn follow_ups_in_backoff_hold_back_nobody_once_another_succeeds() {
-    let mut world = overfilled();
-    let poison = world.take_from(1, 0, 3);
-    world.step(in_queue(1, finish(&poison, Action::Fail)));
-    let healthy = world.take_from(1, 0, 1);
+fn a_group_holds_back_its_tenant_unless_it_waits_for_a_retry() {
+    let mut world = fed(QueuePush {
+        group: "g".into(),
+        ..job("in order")
+    });
+    let head = world.take_from(1, 0, 9);
     assert_eq!(world.held_back_by(0), Some(name(1)));
-    world.end_in(1, 0, &healthy);
-    assert_eq!(world.take_from(0, 0, 9).len(), 3);
+    world.step(in_queue(1, finish(&head, Action::Fail)));
+    assert_eq!(world.held_back_by(0), None);
 }
 
 #[test]

@@ -121,9 +121,7 @@ fn a_long_history_at_level_21_has_this_checksum() {
 #[test]
 fn a_long_history_at_level_22_has_this_checksum() {
     let (checksum, events) = run(History::next_with_outcomes);
-    for part in [
-        "/held/", "/total/", "/broken/", "/done/", ".f.k", ".f.s", ".d.",
-    ] {
+    for part in ["/held/", "/total/", "/broken/", "/done/", ".f.k", ".d."] {
         let covers = |it: &Event| {
             it.kind == EventKind::Delete && String::from_utf8_lossy(&it.kv.key).contains(part)
         };

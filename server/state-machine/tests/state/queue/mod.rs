@@ -52,7 +52,6 @@ fn tags(job: &QueuePush) -> Tags {
         [&job.key, &job.tenant, &job.part_of, &job.after].map(|it| Tags::hash(it));
     Tags {
         is_follow_up: false,
-        is_scheduled: false,
         allows_dead_parts: job.allows_dead_parts,
         key,
         tenant,

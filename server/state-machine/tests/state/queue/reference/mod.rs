@@ -476,7 +476,6 @@ fn new_ids(step: &QueueStep, jobs: &[QueuePush], is_follow_up: bool) -> Vec<pb::
             job.priority as u16,
             Tags {
                 is_follow_up,
-                is_scheduled: is_follow_up && job.due > 0,
                 ..tags(job)
             },
         )
