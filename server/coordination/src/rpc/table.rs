@@ -130,7 +130,7 @@ table! {
 
         // Authentication
         GetPermissions(pb::GetPermissionsRequest): Authenticated, served_out_of_service;
-        RevokeToken(pb::RevokeTokenRequest): Authenticated, not_rate_limited;
+        RevokeToken(pb::RevokeTokenRequest): Authenticated;
 
         // Autopilot
         ResizeCluster(pb::ResizeClusterRequest): Root;

@@ -118,6 +118,7 @@ pub(super) fn refresh(coordinator: &Coordinator, caller: &Caller, lease: i64, to
 pub struct StreamBinding {
     coordinator: Coordinator,
     caller: Caller,
+    token: PresentedToken,
     token_hash: Bytes,
     next_check: Instant,
 }
@@ -126,12 +127,12 @@ impl StreamBinding {
     /// Returns `None` unless the request has a simple token.
     pub fn new<T>(coordinator: &Coordinator, request: &Request<T>) -> Option<Self> {
         let caller = request.extensions().get::<Caller>()?;
-        let token_hash = token_hash(request);
-        let is_simple = matches!(coordinator.rpc.auth.tokens, Tokens::Simple(_));
-        (is_simple && !token_hash.is_empty()).then(|| Self {
+        let token = request.extensions().get::<PresentedToken>()?;
+        matches!(coordinator.rpc.auth.tokens, Tokens::Simple(_)).then(|| Self {
             coordinator: coordinator.clone(),
             caller: caller.clone(),
-            token_hash,
+            token: token.clone(),
+            token_hash: token_hash(request),
             next_check: Instant::now(),
         })
     }
@@ -143,6 +144,12 @@ impl StreamBinding {
             return;
         }
         self.next_check = now + STREAM_CHECK_INTERVAL;
+        // A revoked token must not be bound again. The lookup also keeps the token from expiring.
+        if let Tokens::Simple(tokens) = &self.coordinator.rpc.auth.tokens
+            && tokens.user(self.token.as_str()).is_err()
+        {
+            return;
+        }
         let view = core.lease_view();
         // The lease may be an SDK's session, or another client may renew it too.
         let is_free = (view.binding(lease)).is_none_or(|it| it.token_hash.is_empty());

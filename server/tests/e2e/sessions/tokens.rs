@@ -3,11 +3,12 @@
 use baton_proto::etcdserverpb as etcd;
 use baton_proto::v1 as pb;
 use baton_proto::v1::error::Reason;
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use super::fixture::reason;
 use super::permissions::grant_sessions;
-use crate::support::auth::{AuthServer, authenticate, session_holding};
+use crate::support::auth::{AuthServer, authenticate, session_holding, with_token};
 use crate::support::{requests, until};
 
 const JWT: &str = concat!(
@@ -107,6 +108,32 @@ async fn a_revoked_token_no_longer_renews_its_session() {
     let (server, session) = start(&[]).await;
     assert!(revoke(&server).await);
     assert!(renew(&server, &server.user, session).await.is_err());
+}
+
+#[tokio::test]
+async fn an_open_keepalive_stream_does_not_restore_a_revoked_token() {
+    let (server, _) = start(&[]).await;
+    let grant = async |id| {
+        let grant = etcd::LeaseGrantRequest { id, ttl: 300 };
+        server
+            .as_root("/etcdserverpb.Lease/LeaseGrant", grant)
+            .await;
+    };
+    grant(7).await;
+    let (requests, receiver) = tokio::sync::mpsc::channel(1);
+    let stream = with_token(&server.user, ReceiverStream::new(receiver));
+    let responses = server.client.lease().lease_keep_alive(stream).await;
+    let mut responses = responses.unwrap().into_inner();
+    assert!(revoke(&server).await);
+    let renewal = etcd::LeaseKeepAliveRequest {
+        id: 7,
+        ..Default::default()
+    };
+    requests.send(renewal).await.unwrap();
+    responses.message().await.unwrap();
+    // A binding would be committed before this write.
+    grant(8).await;
+    assert!(put(&server).await.is_err());
 }
 
 #[tokio::test]
