@@ -311,7 +311,7 @@ impl Directories {
             return;
         }
         // Readers do not wait for each other.
-        if !path[..path.len() - 1].ends_with(READERS.as_bytes()) {
+        if strip_numbered(path).is_none() || !path[..path.len() - 1].ends_with(READERS.as_bytes()) {
             directory.note_deletion(created, deleted);
         }
         if directory.keys.is_empty() {
