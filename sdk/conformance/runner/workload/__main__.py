@@ -55,7 +55,8 @@ async def _run(options: argparse.Namespace, binaries: Binaries, settings: Settin
     if options.upgrade_from:
         # The cluster restarts a member from its own path, with symbolic links resolved.
         binaries = dataclasses.replace(binaries, batond=Path(shutil.copy(options.upgrade_from, directory / "batond")))
-    async with contextlib.aclosing(Cluster(directory / "cluster", binaries, certificates, ClusterOptions())) as cluster:
+    cluster_options = ClusterOptions(quota_bytes=settings.quota_bytes)
+    async with contextlib.aclosing(Cluster(directory / "cluster", binaries, certificates, cluster_options)) as cluster:
         await cluster.start()
         if options.upgrade_from:
             binaries.batond.unlink()

@@ -18,6 +18,7 @@ class Claim(enum.StrEnum):
     BATCH = "A waiting job's batch counts the total, finished and dead parts of its set."
     UNIQUE = "Within unique_for, a repeated push or batch returns the same jobs, and adds none."
     ROOM = "Follow-ups do not use up the room of direct pushes."
+    FULL_STORE = "In a full store, a job is acknowledged if its follow-up is smaller."
     SUPERSESSION = "A replaced job is not dead-lettered."
     VALUES = "Every value arrives unchanged."
     SLOTS = "A worker uses all of its slots while jobs are available, and no more."

@@ -1,11 +1,13 @@
 """The faults of a run."""
 
 import asyncio
+import base64
 import signal
 from collections.abc import Awaitable, Callable
 
+from ..api import Refused
 from ..cluster import MEMBERS
-from .app import App, Client
+from .app import TICK, App, Client
 
 #: A call of the development cluster, and the members that it hits.
 _MEMBER_FAULTS = (
@@ -28,6 +30,27 @@ async def restart_members(app: App) -> None:
         await asyncio.sleep(rng.uniform(0, app.settings.seconds / 4))
         app.trial.log(f"fault: restart m{member}")
         await app.trial.cluster.control("restart", member)
+
+
+async def kill_leader(app: App) -> None:
+    app.trial.log("fault: kill leader")
+    await app.trial.cluster.control("kill", "leader")
+    await app.trial.cluster.control("heal", None)
+    app.trial.log("fault: healed")
+
+
+async def keep_store_full(app: App, is_full: asyncio.Event) -> None:
+    """Also takes the room that a compaction frees."""
+    value, count = base64.b64encode(app.settings.random("filler").randbytes(1 << 20)).decode(), 0
+    while True:
+        try:
+            await app.trial.api.call("/v3/kv/put", {"key": base64.b64encode(b"filler/%d" % count).decode(), "value": value})
+            count += 1
+        except Refused as error:
+            if error.reason != "QUOTA_EXCEEDED":
+                raise
+            is_full.set()
+            await asyncio.sleep(TICK)
 
 
 async def crash_members(app: App) -> None:

@@ -54,6 +54,8 @@ class Jobs:
         #: The tasks that push or cancel.
         self._producers: list[asyncio.Task[None]] = []
         self._are_slots_full = asyncio.Event()
+        #: The client that starts the first part of a batch of unique jobs.
+        self.first_batch_worker: asyncio.Future[Client] = asyncio.get_running_loop().create_future()
         #: The number of starts and outcomes so far.
         self._steps = 0
         for burst in self._bursts:
@@ -180,6 +182,8 @@ class Jobs:
         job.starts.append(start)
         job.note(start.received, f"starts at {worker} as attempt {start.attempt}, with token {start.token}")
         self._steps += 1
+        if job.plan.unique_key and job.plan.part_of and not self.first_batch_worker.done():
+            self.first_batch_worker.set_result(worker.client)
         worker.running.append(job)
         worker.idle_ticks = 0
         judge_slots(worker.running, worker.slots, frees_hung=not self._settings.is_released)
@@ -313,6 +317,14 @@ class Jobs:
         """Pushes a job that succeeds to each of `queues`."""
         plans = [self._add(Job(self._generator.simple(queue, fills_slot=fills_slot))).plan for queue in queues]
         await self._push_burst(client, Burst(0, Link.NOTHING, "", plans))
+
+    async def push_shrinking(self, client: Client) -> list[Job]:
+        """Pushes a paused backlog that can drain a full store. Returns the last job of each chain."""
+        await self._api.call("/v1/queue/pause", {"queue": PIPELINE[0]})
+        burst = self._generator.shrinking_burst()
+        roots = [self._add(Job(plan)) for plan in burst.jobs]
+        await self._push_burst(client, burst)
+        return [job for job in self.all.values() if job.root in roots and job.root.is_accepted and not job.plan.follow_up]
 
     async def judge(self) -> None:
         stored: dict[tuple[str, str], Json] = {}

@@ -162,6 +162,18 @@ class Generator:
         follow_up = self._chain(self._rng.choice(PIPELINE[1:]), follow_ups - 1) if follow_ups else None
         return replace(self.simple(queue, fills_slot=False), seconds=self._rng.uniform(0, 0.05), follow_up=follow_up)
 
+    def shrinking_burst(self) -> Burst:
+        """Returns chains through the pipeline, in which each follow-up is large, but smaller than its job."""
+        jobs = []
+        for _ in range(20):
+            job = None
+            for queue, size in zip(reversed(PIPELINE), (5_000, 10_000, 20_000), strict=True):
+                parent = self.simple(queue, fills_slot=False)
+                job = replace(parent, payload=parent.payload + b"x" * size, follow_up=job)
+            assert job
+            jobs.append(job)
+        return Burst(0, Link.NOTHING, "shrinking", jobs)
+
     def _with_relations(self, burst: Burst) -> Burst:
         """May give a burst a tenant, and make its last job wait for the others."""
         rng = self._settings.random(f"relations {burst.name}")

@@ -8,6 +8,7 @@ from ..cluster import MEMBERS
 from ..history import violations
 from ..languages import Language
 from ..trial import Trial
+from ..waiting import PATIENCE
 from . import faults
 from .acquisitions import Probes
 from .app import App, Client
@@ -17,7 +18,7 @@ from .claims import Claim, require
 from .holds import Holds
 from .jobs import Jobs, result_key
 from .outages import Outages
-from .plan import QUEUES
+from .plan import PIPELINE, QUEUES
 from .settings import Faults, Settings
 from .watches import Watches, judge_puts
 
@@ -75,6 +76,8 @@ class Run:
         await jobs.fill_slots()
         await self._holds.await_all_shards()
         await self._judge()
+        if app.settings.quota_bytes:
+            await self._drain_full_store()
 
     def _disturbances(self) -> list[Coroutine[None, None, None]]:
         app = self._app
@@ -85,8 +88,36 @@ class Run:
         if app.settings.faults == Faults.RESTARTS:
             return [*always, faults.restart_members(app)]
         if app.settings.faults == Faults.CRASHES:
-            return [*always, faults.crash_members(app), faults.crash_clients(app, self._kill)]
+            return [*always, self._crash()]
         return always
+
+    async def _crash(self) -> None:
+        """Aims the first two kills at a batch of unique jobs, which random faults could miss."""
+        app, worker = self._app, self._jobs.first_batch_worker
+        if not app.settings.is_released:
+            await asyncio.wait([worker], timeout=PATIENCE)
+            require(worker.done(), Claim.PROGRESS, "no part of the pipeline's first batch has started")
+            if not (client := worker.result()).is_closing:
+                app.trial.log(f"fault: kill {client.driver.name}")
+                await asyncio.gather(self._kill(client), faults.kill_leader(app))
+        await asyncio.gather(faults.crash_members(app), faults.crash_clients(app, self._kill))
+
+    async def _drain_full_store(self) -> None:
+        """Comes last, and has new clients, because a full store compacts the history that the other judges read."""
+        app, jobs, is_full = self._app, self._jobs, asyncio.Event()
+        for client in await asyncio.gather(*map(self._start_client, self._languages)):
+            app.clients.append(client)
+            jobs.start_workers(client)
+        last_jobs = await jobs.push_shrinking(app.settings.random("full store").choice(app.open_clients))
+        app.spawn(faults.keep_store_full(app, is_full))
+        await is_full.wait()
+        app.trial.log("fault: the store is full")
+        await app.trial.api.call("/v1/queue/resume", {"queue": PIPELINE[0]})
+        await app.until("the end of a chain", lambda: any(job.starts for job in last_jobs), Claim.FULL_STORE)
+        await faults.kill_leader(app)
+        await app.until("the end of all chains", lambda: all(job.starts for job in last_jobs), Claim.FULL_STORE)
+        await jobs.drain()
+        await jobs.judge()
 
     async def _start_client(self, language: Language) -> Client:
         trial, settings = self._app.trial, self._app.settings

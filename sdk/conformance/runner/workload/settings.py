@@ -42,6 +42,11 @@ class Settings:
         """The session TTL. A long job outlasts two of the session's keepalives, and a crash outlasts the session."""
         return 12 if self.is_strict else 5
 
+    @property
+    def quota_bytes(self) -> int | None:
+        """The storage quota of a run that ends with a full store. The rest of the run stays far below it."""
+        return self.scale * (64 << 20) if self.faults == Faults.CRASHES and self.seed % 2 == 0 else None
+
     def random(self, purpose: str) -> random.Random:
         """Returns an independent stream, so that timing in one part of the application does not change another."""
         return random.Random(f"{self.seed} {purpose}")
