@@ -31,7 +31,11 @@ export function table(label, rows, key, columns) {
             "tr",
             { key: key(row) },
             shown.map(({ title, cell, class: kind }) => {
-                const attributes = { class: kind, scope: kind === "name" && "row", "data-title": typeof title === "string" && title }
+                const attributes = {
+                    class: kind,
+                    scope: kind === "name" && "row",
+                    "data-title": typeof title === "string" && title,
+                }
                 return h(kind === "name" ? "th" : "td", attributes, cell(row, index))
             }),
         ),
