@@ -12,6 +12,7 @@ use chaos_tests::verdict::{Judgement, Verdict, Violation};
 
 use crate::aim::{self, Aim};
 use crate::check::{self, coverage, progress};
+use crate::fault_kind::FaultKind;
 use crate::history::{History, Nanos, SECOND};
 use crate::logs;
 use crate::nemesis::{Nemesis, SUCCESSOR_TIMEOUT};
@@ -271,6 +272,8 @@ impl Run<'_> {
         let mut last_hit = turn_began;
         loop {
             let end = match aim.is_overtime {
+                // A single fault needs no coverage once it has been injected.
+                true if plan.only.is_some() && !observer.history.faults.is_empty() => break,
                 true => (deadline + OVERTIME).min(last_hit + OVERTIME_IDLE),
                 false => deadline,
             };
@@ -290,7 +293,9 @@ impl Run<'_> {
                 retries: &mut retries,
             };
             if nemesis.inject(trace).await? {
-                last_hit = observer.now();
+                if target.kind != FaultKind::Member {
+                    last_hit = observer.now();
+                }
             } else {
                 misses += 1;
                 if !aim::should_skip(misses, observer.now() - turn_began) {
