@@ -9,6 +9,14 @@ async function pushOverdue(queue: Queue<unknown>, count: number): Promise<void> 
   await queue.pushMany(Array.from({ length: count }, () => ({ payload: "hang", timeLimit: 50, attempts: 1 })));
 }
 
+/** Keeps an overdue job available until `isDone`. In a stalled process, jobs time out before their handlers start. */
+function supplyOverdue(queue: Queue<unknown>, isDone: () => boolean | Promise<boolean>): Promise<void> {
+  return until(async () => {
+    if ((await queue.stats()).available === 0) await pushOverdue(queue, 1);
+    return isDone();
+  });
+}
+
 /** Returns a handler that hangs in each job with the payload "hang", until `resume` is called. */
 function hanging(t: TestContext): { handler: (job: Job<unknown>) => unknown; resume: () => void } {
   const gate = new Gate();
@@ -55,7 +63,9 @@ test("hung handlers", { concurrency: true }, async (t) => {
       const [{ handler }, queue] = [hanging(t), await newQueue(t)];
       await pushOverdue(queue, 33);
       const { done } = queue.work(handler, { concurrency: 32, grace: 3_600_000 });
-      await assert.rejects(done, { name: "Busy", message: /33 handlers .* are hung/ });
+      let hasEnded = false;
+      const ending = assert.rejects(done, { name: "Busy", message: /33 handlers .* are hung/ }).finally(() => (hasEnded = true));
+      await Promise.all([ending, supplyOverdue(queue, () => hasEnded)]);
     }),
 
     t.test("make a background worker unhealthy until it is within the bound", async (t) => {
@@ -63,7 +73,7 @@ test("hung handlers", { concurrency: true }, async (t) => {
       const queue = client.queue(unique());
       await pushOverdue(queue, 33);
       queue.work(handler, { concurrency: 32 });
-      await until(async () => /are hung/.test((await client.health()).error?.message ?? ""));
+      await supplyOverdue(queue, async () => /are hung/.test((await client.health()).error?.message ?? ""));
       resume();
       await queue.push("healthy");
       await drained(queue);
