@@ -44,7 +44,7 @@ pub struct Options {
     /// Duration of the faults, counted from the first acquisition. Positions that have had no fault by then get up to 180 s more. The outage follows.
     #[arg(long, default_value_t = 60, value_name = "N", value_parser = value_parser!(u64).range(1..=SECONDS_MAX))]
     pub(crate) seconds: u64,
-    /// Ends the faults early, once this many have hit a holder and each contended resource, position and producer has had one.
+    /// Ends the faults early, once this many have hit a holder after the start-up, and each contended resource, position and producer has had one.
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
     pub(crate) hits: Option<u32>,
     /// Shell command that runs before the replicas start.

@@ -269,7 +269,7 @@ impl Run<'_> {
         }
         let mut producers_due = 0;
         let (mut aim, mut misses, mut retries, mut next_check) = (Aim::new(options, plan), 0, 0, 0);
-        let mut last_hit = turn_began;
+        let (mut last_hit, start_up_hits) = (turn_began, observer.history.hits().count());
         loop {
             let end = match aim.is_overtime {
                 // A single fault needs no coverage once it has been injected.
@@ -322,7 +322,7 @@ impl Run<'_> {
                 turn_began = observer.now();
                 producers_due = turn_began + spacing;
             }
-            let hits = observer.history.hits().count();
+            let hits = observer.history.hits().count() - start_up_hits;
             aim.is_overtime |= options.hits.is_some_and(|it| hits >= it as usize);
         }
         if coverage::producer_gap(&observer.history, plan).is_some() {

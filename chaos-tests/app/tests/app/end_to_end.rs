@@ -134,7 +134,8 @@ fn a_kill_lands_between_the_last_write_of_a_task_and_its_completion() {
         "--no-explain",
         "--check=test $(wc -l <migrations) -eq 1",
     ];
-    let script = r#""$CTL" once task -- sh -c 'echo >>migrations'; sleep 600"#;
+    let script =
+        r#""$CTL" once task -- sh -c 'echo >>migrations' && exec "$CTL" lock l -- sleep 600"#;
     assert_contains(
         &Run::start(&options, script).finish(1),
         "  kill before the step after start-up write 1",
@@ -191,7 +192,8 @@ fn a_check_that_needs_a_fault_is_narrowed_to_it() {
     ];
     let mut run = Run::start(
         &options,
-        r#"echo >>starts; exec "$CTL" lock l --ttl 5 -- sh -c 'while sleep 0.1; do echo >>work; done'"#,
+        // This TTL is too long for kills at start-up, each of which would need a rerun.
+        r#"echo >>starts; exec "$CTL" lock l --ttl 6 -- sh -c 'while sleep 0.1; do echo >>work; done'"#,
     );
     assert_contains(&run.finish(1), r#"--only={"kind":"kill","on":"l""#);
 }
