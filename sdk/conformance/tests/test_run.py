@@ -43,7 +43,7 @@ class Run(unittest.TestCase):
             time.sleep(0.05)
 
     def test_every_scenario_has_a_case(self) -> None:
-        self.assertEqual({case.scenario for case in ALL_CASES}, set(range(1, 44)))
+        self.assertEqual({case.scenario for case in ALL_CASES}, set(range(1, 46)))
 
     def test_a_connection_bound_hold_fails_with_an_overlap(self) -> None:
         run = self.start("--quick", "--scenarios=06-proxy-drops-member-side")
