@@ -69,7 +69,7 @@ func TestEachAttemptOfARenewalCarriesThePendingReleases(t *testing.T) {
 func TestPendingReleasesShareOneCall(t *testing.T) {
 	ctx, s := start(t)
 	p := newProxy(t, s)
-	c := p.client(t, unhurried).Patient()
+	c := p.client(t, unhurried).Patient().LingeringFor(0)
 	proceed := make(chan struct{})
 	p.once("/v1/session/release", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
 		<-proceed

@@ -119,7 +119,7 @@ class ReleaseTest {
             return MockServer.released(request);
         });
         for (String name : List.of("a", "b", "c")) {
-            client.lock(name).backgroundRelease().acquire().close();
+            client.lock(name).acquire().state.release(0);
             cluster.awaitRequests("session/release", 1);
         }
         unblocked.complete(null);
