@@ -84,7 +84,7 @@ spec:
       containers:
         - name: batond
           # Build this image from packaging/Containerfile and push it to your registry.
-          image: baton:0.1.5
+          image: baton:0.2.0
           env:
             - { name: NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }

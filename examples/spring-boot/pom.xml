@@ -20,7 +20,7 @@
     <dependency>
       <groupId>baton</groupId>
       <artifactId>baton-spring-boot-starter</artifactId>
-      <version>0.1.5</version>
+      <version>0.2.0</version>
     </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId>

@@ -4,7 +4,7 @@
 
   <groupId>baton</groupId>
   <artifactId>baton-parent</artifactId>
-  <version>0.1.5</version>
+  <version>0.2.0</version>
   <packaging>pom</packaging>
   <description>Java SDK for Baton, a Raft-based lock service</description>
 

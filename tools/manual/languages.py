@@ -19,7 +19,7 @@ GO_MODULE = """module examples
 
 go 1.27
 
-require baton.example/baton v0.1.5
+require baton.example/baton v0.2.0
 
 replace baton.example/baton => "{sdk}"
 """

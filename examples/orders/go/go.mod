@@ -3,8 +3,8 @@ module orders
 go 1.27
 
 require (
-	baton.example/baton v0.1.5
-	baton.example/baton/otel v0.1.5
+	baton.example/baton v0.2.0
+	baton.example/baton/otel v0.2.0
 	go.opentelemetry.io/otel v1.48.0
 	go.opentelemetry.io/otel/exporters/stdout/stdouttrace v1.48.0
 	go.opentelemetry.io/otel/sdk v1.48.0

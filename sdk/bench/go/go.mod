@@ -3,7 +3,7 @@ module baton.example/baton/bench
 go 1.27
 
 require (
-	baton.example/baton v0.1.5
+	baton.example/baton v0.2.0
 	github.com/hibiken/asynq v0.26.0
 	go.etcd.io/etcd/client/v3 v3.7.5
 )

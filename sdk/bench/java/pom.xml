@@ -6,7 +6,7 @@
   <parent>
     <groupId>baton</groupId>
     <artifactId>baton-parent</artifactId>
-    <version>0.1.5</version>
+    <version>0.2.0</version>
     <relativePath>../../java</relativePath>
   </parent>
   <artifactId>baton-bench</artifactId>

@@ -3,6 +3,6 @@ module baton.example/baton/driver
 
 go 1.27
 
-require baton.example/baton v0.1.5
+require baton.example/baton v0.2.0
 
 replace baton.example/baton => ../

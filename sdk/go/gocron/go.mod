@@ -3,7 +3,7 @@ module baton.example/baton/gocron
 go 1.27
 
 require (
-	baton.example/baton v0.1.5
+	baton.example/baton v0.2.0
 	github.com/go-co-op/gocron/v2 v2.23.2
 	github.com/google/uuid v1.6.0
 )

@@ -3,7 +3,7 @@ module baton.example/baton/otel
 go 1.27
 
 require (
-	baton.example/baton v0.1.5
+	baton.example/baton v0.2.0
 	go.opentelemetry.io/otel v1.48.0
 	go.opentelemetry.io/otel/metric v1.48.0
 	go.opentelemetry.io/otel/sdk v1.48.0

@@ -5,7 +5,7 @@
   <parent>
     <groupId>baton</groupId>
     <artifactId>baton-parent</artifactId>
-    <version>0.1.5</version>
+    <version>0.2.0</version>
   </parent>
   <artifactId>baton-client</artifactId>
   <description>Client for Baton: locks, elections, job queues and service discovery</description>

@@ -5,7 +5,7 @@
   <parent>
     <groupId>baton</groupId>
     <artifactId>baton-parent</artifactId>
-    <version>0.1.5</version>
+    <version>0.2.0</version>
   </parent>
   <artifactId>baton-tests</artifactId>
   <description>Tests of the client against a real server</description>
