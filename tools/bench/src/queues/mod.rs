@@ -109,14 +109,15 @@ pub async fn run(options: &Options) -> Result<()> {
     for _ in 0..options.rounds {
         for (kind, rounds) in &mut results {
             let round = kind.round(options).await?;
-            println!(
-                "{:<48} {:>7.0} pushed/s {:>6.0} us CPU {:>7.0} completed/s {:>6.0} us CPU",
-                kind.name(),
-                round.pushed.per_second,
-                round.pushed.cpu_micros,
-                round.completed.per_second,
-                round.completed.cpu_micros,
-            );
+            for (phase, cost) in [("pushed", round.pushed), ("completed", round.completed)] {
+                println!(
+                    "{:<32} {:>7.0} {phase:>9}/s {:>6.1} us server CPU {:>6.1} us client CPU",
+                    kind.name(),
+                    cost.per_second,
+                    cost.cpu_micros,
+                    cost.own_cpu_micros,
+                );
+            }
             rounds.push(round);
         }
     }

@@ -21,6 +21,8 @@ pub struct Cost {
     pub per_second: f64,
     /// CPU time of all server processes per job.
     pub cpu_micros: f64,
+    /// CPU time of the clients per job.
+    pub own_cpu_micros: f64,
 }
 
 /// Returns a unique payload of 100 bytes.
@@ -34,11 +36,13 @@ pub async fn measure<T>(
     jobs: usize,
     work: impl Future<Output = Result<T>>,
 ) -> Result<(Cost, T)> {
+    let own_before = Usage::own()?.cpu_micros;
     let (before, started) = (Usage::of(servers)?.cpu_micros, Instant::now());
     let result = work.await?;
     let cost = Cost {
         per_second: jobs as f64 / started.elapsed().as_secs_f64(),
         cpu_micros: (Usage::of(servers)?.cpu_micros - before) / jobs as f64,
+        own_cpu_micros: (Usage::own()?.cpu_micros - own_before) / jobs as f64,
     };
     Ok((cost, result))
 }
