@@ -67,6 +67,12 @@ impl UnindexedToken {
     }
 }
 
+/// Splits a simple token into its letters, which identify it, and its log index, which is a hint.
+pub(super) fn parse(token: &str) -> Option<(&str, u64)> {
+    let (letters, index) = token.split_once('.')?;
+    Some((letters, index.parse().ok()?))
+}
+
 fn hash(letters: &str) -> Hash {
     let mut hash = Hash::default();
     hash.copy_from_slice(digest(&SHA256, letters.as_bytes()).as_ref());
@@ -131,8 +137,7 @@ impl SimpleTokens {
         let never = UnknownToken {
             may_come_with: None,
         };
-        let (letters, index) = token.split_once('.').ok_or(never)?;
-        let index = index.parse().map_err(|_| never)?;
+        let (letters, index) = parse(token).ok_or(never)?;
         let user = self.known.lock().use_token(&hash(letters), self.ttl);
         user.ok_or(UnknownToken {
             may_come_with: Some(index),

@@ -119,7 +119,6 @@ pub struct StreamBinding {
     coordinator: Coordinator,
     caller: Caller,
     token: PresentedToken,
-    token_hash: Bytes,
     next_check: Instant,
 }
 
@@ -132,7 +131,6 @@ impl StreamBinding {
             coordinator: coordinator.clone(),
             caller: caller.clone(),
             token: token.clone(),
-            token_hash: token_hash(request),
             next_check: Instant::now(),
         })
     }
@@ -153,16 +151,12 @@ impl StreamBinding {
         let view = core.lease_view();
         // The lease may be an SDK's session, or another client may renew it too.
         let is_free = (view.binding(lease)).is_none_or(|it| it.token_hash.is_empty());
+        let token_hash = Bytes::copy_from_slice(self.token.hash());
         if is_free
-            && view.session_of_token(&self.token_hash).is_none()
+            && view.session_of_token(&token_hash).is_none()
             && core.recheck_credentials(&self.caller).is_ok()
         {
-            refresh(
-                &self.coordinator,
-                &self.caller,
-                lease,
-                self.token_hash.clone(),
-            );
+            refresh(&self.coordinator, &self.caller, lease, token_hash);
         }
     }
 }

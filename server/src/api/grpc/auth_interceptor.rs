@@ -196,8 +196,17 @@ impl Authenticator {
 
     /// Returns the user of a token that is bound to a live session, and records whether the token has expired.
     fn user_of_session(&self, token: &mut PresentedToken, accepts_expired: bool) -> Option<String> {
-        let hash = Bytes::copy_from_slice(token.hash());
-        let (user, session_ttl) = self.core.lease_view().session_of_token(&hash)?;
+        let session_of = |token: &PresentedToken| {
+            let hash = Bytes::copy_from_slice(token.hash());
+            self.core.lease_view().session_of_token(&hash)
+        };
+        let (user, session_ttl) = session_of(token).or_else(|| {
+            // Otherwise an upgrade from 0.1.5 would make the client of every session log in again.
+            let indexed = token.with_indexed_hash();
+            let session = session_of(&indexed)?;
+            *token = indexed;
+            Some(session)
+        })?;
         token.is_from_binding = true;
         token.is_expired = match &self.auth.tokens {
             // The session is alive, so its token was used within the session's TTL, if only on another member.

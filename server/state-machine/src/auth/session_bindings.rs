@@ -67,7 +67,9 @@ impl State {
     ) -> Response {
         let token_hash = request.token_hash.clone();
         changes.effects.push(Effect::TokenRevoked { token_hash });
-        self.unbind_tokens(|it| it.token_hash == request.binding_hash, changes);
+        // Only a binding that 0.1.5 began has the second hash.
+        let hashes = [&request.token_hash, &request.binding_hash];
+        self.unbind_tokens(|it| hashes.contains(&&it.token_hash), changes);
         Response::Done
     }
 

@@ -111,6 +111,19 @@ async fn a_revoked_token_no_longer_renews_its_session() {
 }
 
 #[tokio::test]
+async fn a_revocation_covers_a_session_that_was_opened_with_another_index_in_the_token() {
+    let (server, _) = start(&[]).await;
+    let (letters, _) = server.user.split_once('.').unwrap();
+    let altered = format!("{letters}.0");
+    let session = session_holding(&server.client.channel(), Some(altered.clone()), "k/b").await;
+    assert!(revoke(&server).await);
+    assert_eq!(
+        reason(renew(&server, &altered, session).await),
+        Reason::Unauthenticated
+    );
+}
+
+#[tokio::test]
 async fn an_open_keepalive_stream_does_not_restore_a_revoked_token() {
     let (server, _) = start(&[]).await;
     let grant = async |id| {
