@@ -19,7 +19,7 @@ use baton_proto::v1 as pb;
 use baton_recipes_core::job_queue::step::{
     self, Current, Outlook, PREVIOUS_RULES_LEVEL, Plan, Planner, RULES_LEVEL, Rules, View,
 };
-use baton_recipes_core::job_queue::{Candidate, JobEvent, Keys, Policy, Run, id};
+use baton_recipes_core::job_queue::{Candidate, Keys, Policy, Run, id};
 
 pub(crate) use self::available::Cursors;
 use self::backpressure::{CEILING_FACTOR, Feed, Pressure};
@@ -152,8 +152,8 @@ impl State {
                 break;
             };
             let (served, finishes) = (planner.deliveries().len(), !plan.result.finished.is_empty());
-            if step.remaining > 0 && plan.events.contains(&JobEvent::Pushed) {
-                let added = planner.added_by_list(plan.events.len() as u64);
+            if is_first && begins_list(step) && !plan.result.is_full {
+                let added = step.remaining.saturating_add(plan.events.len() as u64);
                 // The jobs of later steps are assumed to be as large as these.
                 let each = step::stored_bytes(step, 0) / step.push.len() as u64;
                 let prefix = planner.keys().root().as_bytes();
@@ -463,6 +463,11 @@ impl State {
     fn queue_view<'a>(&'a self, keys: &'a Keys, archive: &'a dyn Archive) -> QueueView<'a> {
         QueueView::new(self, keys, self.queue_policy(keys, archive), archive)
     }
+}
+
+/// Whether `step` is the first of several that push one list.
+fn begins_list(step: &QueueStep) -> bool {
+    step.remaining > 0 && !step.is_admitted && !step.push.is_empty()
 }
 
 fn check_refusal(plan: &Plan) -> Result<(), ApplyError> {

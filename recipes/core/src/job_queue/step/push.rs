@@ -168,13 +168,6 @@ pub fn pushed(
 }
 
 impl<R: Rules> Planner<'_, R> {
-    /// Estimates the number of jobs that a list adds, given that this first step adds `new`. The
-    /// jobs of the later steps are unknown, and are assumed to have the same share of duplicates.
-    pub fn added_by_list(&self, new: u64) -> u64 {
-        let later = self.step.remaining.saturating_mul(new);
-        new.saturating_add(later.div_ceil(self.step.push.len() as u64))
-    }
-
     /// Returns the plan, or the reason for refusing the push.
     pub(super) fn plan_push(&self, view: &impl View) -> Result<Plan, String> {
         let step = self.step;
@@ -326,12 +319,13 @@ impl<R: Rules> Planner<'_, R> {
         let Some(capacity) = policy.capacity.filter(|_| !self.step.is_admitted) else {
             return true;
         };
-        let new = self.added(view);
+        // Later steps skip this check, so their jobs count even if this step has only duplicates.
+        let new = self.added(view).saturating_add(self.step.remaining);
         let len = if R::HAS_OUTCOMES {
             direct_len(view)
         } else {
             len(view)
         };
-        new == 0 || len.saturating_add(self.added_by_list(new)) <= capacity
+        new == 0 || len.saturating_add(new) <= capacity
     }
 }

@@ -89,25 +89,54 @@ fn the_first_step_of_a_list_needs_a_byte_quota_for_all_of_it() {
     assert!(!world.step(list(1)).result.is_full);
 }
 
-#[test]
-fn a_repeated_list_needs_no_room() {
+/// Returns a world with one job, and the first step of a list that repeats only that job.
+fn list_of_duplicates(remaining: u64) -> (World, QueueStep) {
     let mut world = world();
-    let mut first = with_remaining(2);
-    first.push[0].key = "k".into();
-    world.step(first.clone());
-    world.step(push([job("second"), job("third")]));
-    assert!(!world.step(first).result.is_full);
+    world.step(push([keyed("j", "k")]));
+    let list = QueueStep {
+        remaining,
+        ..push([keyed("j", "k")])
+    };
+    (world, list)
 }
 
 #[test]
-fn later_jobs_are_assumed_to_have_the_same_share_of_duplicates() {
+fn a_list_that_begins_with_duplicates_needs_room_for_the_rest() {
+    let is_full = [3, 2].map(|remaining| {
+        let (mut world, mut list) = list_of_duplicates(remaining);
+        list.capacity = 3;
+        world.step(list).result.is_full
+    });
+    assert_eq!(is_full, [true, false]);
+}
+
+#[test]
+fn a_list_that_begins_with_duplicates_needs_a_quota_for_the_rest() {
+    let (mut world, list) = list_of_duplicates(10);
+    world.limit_jobs(&keys(), 10);
+    assert!(matches!(world.rejected(list), ApplyError::QuotaExceeded(_)));
+}
+
+#[test]
+fn the_duplicates_of_a_step_do_not_discount_the_later_jobs() {
     let mut world = world();
     let list = |remaining| QueueStep {
         push: vec![keyed("j", "k"); 10],
         ..with_remaining(remaining)
     };
-    let is_full = [21, 20].map(|it| world.step(list(it)).result.is_full);
+    let is_full = [3, 2].map(|it| world.step(list(it)).result.is_full);
     assert_eq!(is_full, [true, false]);
+}
+
+#[test]
+fn a_step_in_the_middle_of_an_admitted_list_may_exceed_a_quota() {
+    let mut world = world();
+    world.limit_jobs(&keys(), 1);
+    world.step(QueueStep {
+        is_admitted: true,
+        ..with_remaining(1)
+    });
+    assert_eq!(world.state.queue_len(&keys()), 1);
 }
 
 #[test]
