@@ -4,7 +4,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use baton_client::{Code, Refusal};
+use baton_client::{Code, Error as ClientError, Refusal};
 use parking_lot::Mutex;
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::timeout;
@@ -104,6 +104,11 @@ impl PushCoalescer {
     }
 
     async fn send(&self, batch: &Batch, queue: Option<&SessionQueue>) -> Outcome {
+        // An earlier sender took the jobs, and was dropped before it had a response.
+        if batch.jobs.lock().is_empty() {
+            let reason = "the runtime that was sending the push has shut down".to_owned();
+            return Some(Err(ClientError::Unknown { reason }.into()));
+        }
         let Some(queue) = queue.filter(|queue| queue.inner.mode != Mode::Portable) else {
             batch.jobs.lock().clear();
             return None;
@@ -154,4 +159,26 @@ fn may_concern_one_job(error: &Error) -> bool {
         )
     };
     matches!(error, Error::Full { .. }) || is_refusal(error, has_code)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_push_whose_sender_was_dropped_has_an_unknown_outcome() {
+        // The sender has closed the batch, and has stored no outcome.
+        let batch = Arc::new(Batch {
+            queue: "q".to_owned(),
+            capacity: None,
+            jobs: Mutex::default(),
+            outcome: OnceCell::new(),
+        });
+        let push = BatchedPush { batch, index: 1 };
+        let result = PushCoalescer::default().result(&push, None).await;
+        assert!(matches!(
+            result,
+            Some(Err(Error::Client(ClientError::Unknown { .. })))
+        ));
+    }
 }
