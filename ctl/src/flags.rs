@@ -409,6 +409,7 @@ type Values<'a> = BTreeMap<&'a str, String>;
 ///
 /// # Errors
 /// Fails if a flag is set both with one of [`PREFIXES`] and on the command line, because one value would be silently ignored.
+/// Also fails if the environment gives this program and the SDKs different endpoints.
 pub fn from_environment(command: &Command, matches: &ArgMatches) -> Result<Vec<String>> {
     for (variable, _) in std::env::vars_os() {
         warn_if_misspelled(&variable.to_string_lossy());
@@ -454,8 +455,18 @@ pub fn from_environment(command: &Command, matches: &ArgMatches) -> Result<Vec<S
         is_typed(name) || file.contains_key(name)
     });
     let values = with_shared_password(values, matches, get);
-    if let (None, Some(other)) = (typed_file, other) {
-        warn_if_sdks_differ(&other, values.get("endpoints") == Some(&other));
+    if let (None, Some(other)) = (typed_file, other)
+        && differs_from_sdks(&other)
+    {
+        if values.get("endpoints") == Some(&other) {
+            return Err(Failure::error(
+                "BATON_ENDPOINTS, which the SDKs use, conflicts with the endpoints of BATONCTL_* \
+                 or ETCDCTL_*: unset one of them",
+            ));
+        }
+        print_stderr(
+            "Warning: ignoring ETCDCTL_ENDPOINTS, because BATON_ENDPOINTS names other endpoints",
+        );
     }
     Ok(values
         .iter()
@@ -504,8 +515,9 @@ fn with_shared_password<'a>(
     values
 }
 
-/// The SDKs prefer `BATON_ENDPOINTS`, so a script and a service could hold the same lock on two clusters.
-fn warn_if_sdks_differ(endpoints: &str, is_used: bool) {
+/// Returns whether `BATON_ENDPOINTS` is set and has none of `endpoints`. The SDKs prefer that
+/// variable, so a script and a service could hold the same lock on two clusters.
+fn differs_from_sdks(endpoints: &str) -> bool {
     fn addresses(list: &str) -> BTreeSet<&str> {
         let addresses = list.split(',').filter_map(|it| it.rsplit("://").next());
         addresses
@@ -513,16 +525,7 @@ fn warn_if_sdks_differ(endpoints: &str, is_used: bool) {
             .collect()
     }
     let shared = std::env::var("BATON_ENDPOINTS").unwrap_or_default();
-    if !shared.is_empty() && addresses(&shared).is_disjoint(&addresses(endpoints)) {
-        print_stderr(match is_used {
-            true => {
-                "Warning: ignoring BATON_ENDPOINTS, which the SDKs use, because BATONCTL_* or ETCDCTL_* names other endpoints"
-            }
-            false => {
-                "Warning: ignoring ETCDCTL_ENDPOINTS, because BATON_ENDPOINTS names other endpoints"
-            }
-        });
-    }
+    !shared.is_empty() && addresses(&shared).is_disjoint(&addresses(endpoints))
 }
 
 fn warn_if_misspelled(variable: &str) {

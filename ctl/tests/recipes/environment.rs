@@ -4,6 +4,7 @@ use crate::support::{LONG_TIMEOUT, Output, Server, Tool};
 
 /// An invalid endpoint, which fails any command that uses it.
 const UNUSED: &str = "unused:port";
+const CONFLICT: &str = "BATON_ENDPOINTS, which the SDKs use, conflicts";
 
 async fn ok(variables: &[(&str, &str)], line: &str) -> Output {
     let tool = variables
@@ -34,7 +35,7 @@ async fn a_shared_variable_ranks_between_a_flag_and_etcdctls_variable() {
 }
 
 #[tokio::test]
-async fn batonctls_own_variables_override_the_shared_endpoints_with_a_warning() {
+async fn batonctls_own_endpoints_must_overlap_the_shared_ones() {
     let server = Server::start().await;
     let file = server.cluster.directory().join("client.env");
     std::fs::write(
@@ -46,8 +47,14 @@ async fn batonctls_own_variables_override_the_shared_endpoints_with_a_warning() 
         ("BATONCTL_ENDPOINTS", &*server.address),
         ("BATONCTL_ENV_FILE", file.to_str().expect("UTF-8")),
     ] {
-        let output = ok(&[own, ("BATON_ENDPOINTS", UNUSED)], "get k").await;
-        assert!(output.err.contains("ignoring BATON_ENDPOINTS"), "{output}");
+        let overlapping = format!("{UNUSED},http://{}", server.address);
+        ok(&[own, ("BATON_ENDPOINTS", &overlapping)], "get k").await;
+        let tool = Tool::batonctl()
+            .with(own.0, own.1)
+            .with("BATON_ENDPOINTS", UNUSED);
+        let output = tool.run_without_endpoint("get k").await;
+        assert_eq!(output.code, Some(1), "{output}");
+        assert!(output.err.contains(CONFLICT), "{output}");
     }
 }
 
@@ -88,19 +95,20 @@ async fn a_session_takes_its_ttl_and_label_from_the_shared_variables() {
 }
 
 #[tokio::test]
-async fn the_programs_name_decides_between_etcdctls_endpoints_and_the_shared_ones() {
+async fn etcdctls_endpoints_never_override_the_shared_ones() {
     let server = Server::start().await;
-    for (name, used, ignored) in [
-        ("etcdctl", "ETCDCTL_ENDPOINTS", "BATON_ENDPOINTS"),
-        ("batonctl", "BATON_ENDPOINTS", "ETCDCTL_ENDPOINTS"),
+    for (name, code, message) in [
+        ("etcdctl", 1, CONFLICT),
+        ("batonctl", 0, "ignoring ETCDCTL_ENDPOINTS"),
     ] {
         let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_batonctl"));
         command.arg0(name).args([LONG_TIMEOUT, "get", "k"]);
-        command.env(used, &server.address).env(ignored, UNUSED);
+        command.env("BATON_ENDPOINTS", &server.address);
+        command.env("ETCDCTL_ENDPOINTS", UNUSED);
         let output = command.output().await.expect("an output");
         let err = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{err}");
-        assert!(err.contains(&format!("ignoring {ignored}")), "{err}");
+        assert_eq!(output.status.code(), Some(code), "{err}");
+        assert!(err.contains(message), "{err}");
     }
 }
 

@@ -37,6 +37,7 @@ impl Background {
             .args(["--default-signal", program])
             .args(arguments)
             .env("BATONCTL_ENDPOINTS", endpoint)
+            .env_remove("BATON_ENDPOINTS")
             .env("BATONCTL", env!("CARGO_BIN_EXE_batonctl"))
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
