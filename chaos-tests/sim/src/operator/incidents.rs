@@ -195,6 +195,8 @@ impl Operator {
             .filter(|_| self.rng.random_bool(BIAS))
             .unwrap_or(victim);
         self.pause(0..500).await?;
+        // Taken before the WAL hangs. A member acknowledges a write once a quorum has synced it,
+        // even if its own disk lacks it, and no recovery from that disk alone can keep the write.
         let last_served = self.clients.served_at(host);
         if self.rng.random() {
             // The survivor applies what the others commit, so its state gets ahead of its WAL.
