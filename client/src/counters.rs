@@ -15,11 +15,8 @@ impl Client {
         request: &v1::CountRequest,
         id: &RequestId,
     ) -> Result<v1::CountResponse, Error> {
-        if self.is_namespaced() {
-            let why = "the counter RPC does not support a namespace: use a client without one";
-            return Err(Error::Invalid(why.to_owned()));
-        }
+        self.refuse_namespace("counter")?;
         let send = |via| async move { service(via).count(id.attach(request.clone())).await };
-        self.shared.core.call(self.job_policy(id), send).await
+        self.short_call(id, send).await
     }
 }

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::Error;
-use crate::address::Address;
+use crate::address::{Address, Target};
 use crate::connection::{Connection, Dialer};
 use crate::lane::{Lane, SHUT_DOWN};
 use crate::peers::{FailedPeers, Peer};
@@ -22,6 +22,10 @@ use crate::simulation::chance;
 const BACKOFF_FIRST: Duration = Duration::from_millis(25);
 /// Maximum backoff, before jitter. It bounds how late a client notices the end of an outage.
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
+/// Lifetime of a leader hint. It bounds how long a busy client overlooks its own member's failure.
+const HINT_LIFETIME: Duration = Duration::from_secs(2);
+/// Keeps a client that cannot reach the leader from losing a timeout at each hint.
+const SHUN_PERIOD: Duration = Duration::from_secs(60);
 
 type Opening = Shared<BoxFuture<'static, Result<Connection, String>>>;
 
@@ -46,6 +50,10 @@ struct State {
     /// End of the current backoff.
     backoff_until: Option<Instant>,
     last_failure: Option<String>,
+    /// The leader that this endpoint has named, and the expiry of that hint.
+    hint: Option<(Arc<Address>, Instant)>,
+    /// End of the time in which the client takes no shortcut to this endpoint.
+    shunned_until: Option<Instant>,
 }
 
 impl Endpoint {
@@ -166,6 +174,11 @@ impl Endpoint {
         let mut state = self.state.lock();
         state.last_failure = Some(why);
         state.failures = state.failures.max(1);
+    }
+
+    /// Records a failed shortcut to this endpoint, which does not affect its place in a failover.
+    pub(crate) fn shun(&self) {
+        self.state.lock().shunned_until = Some(Instant::now() + SHUN_PERIOD);
     }
 
     /// Subscribes to this endpoint's future timeouts.
@@ -308,6 +321,30 @@ impl Endpoints {
         }
     }
 
+    /// Records the preferred endpoint's leader hint, if one of `urls` is another endpoint.
+    pub(crate) fn note_leader(&self, urls: &str) {
+        let named = urls.split(',').filter_map(|url| Address::parse(url).ok());
+        let named: Vec<_> = named.filter_map(|it| host_and_port(&it)).collect();
+        let is_named = |it: &Address| host_and_port(it).is_some_and(|it| named.contains(&it));
+        let list = self.list.read();
+        let own = self.preferred_of(&list);
+        let mut others = list.iter().filter(|it| !Arc::ptr_eq(it, &own));
+        if let Some(leader) = others.find(|it| is_named(&it.address)) {
+            let expiry = Instant::now() + HINT_LIFETIME;
+            own.state.lock().hint = Some((leader.address.clone(), expiry));
+        }
+    }
+
+    /// Returns the leader, if the preferred endpoint has a current hint that the client may follow.
+    pub(crate) fn shortcut(&self) -> Option<Arc<Endpoint>> {
+        let list = self.list.read();
+        let own = self.preferred_of(&list);
+        let (address, expiry) = own.state.lock().hint.clone()?;
+        let leader = list.iter().find(|it| Arc::ptr_eq(&it.address, &address))?;
+        let (now, shunned_until) = (Instant::now(), leader.state.lock().shunned_until);
+        (now < expiry && shunned_until.is_none_or(|until| until <= now)).then(|| leader.clone())
+    }
+
     /// Drops the connections of a lane.
     pub(crate) fn close(&self, lane: &Lane) {
         for endpoint in self.list.read().iter() {
@@ -375,6 +412,14 @@ impl Endpoints {
     }
 }
 
+/// Returns `None` for a Unix socket, whose path means nothing on another member's host.
+fn host_and_port(address: &Address) -> Option<(String, u16)> {
+    match &address.target {
+        Target::Tcp { host, port } => Some((host.to_ascii_lowercase(), *port)),
+        Target::Unix(_) => None,
+    }
+}
+
 fn parse<E: AsRef<str>>(
     texts: impl IntoIterator<Item = E>,
     dialer: &Arc<Dialer>,
@@ -418,5 +463,21 @@ mod tests {
             chosen.insert(endpoints.chosen().await.address.text.clone());
         }
         assert_eq!(Vec::from_iter(chosen), ["b:1", "c:1"]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_hint_leads_to_another_endpoint_until_it_expires_or_fails() {
+        let client = Client::new(["a:1", "b:1"]).unwrap();
+        let endpoints = &client.shared.core.endpoints;
+        endpoints.preferred.store(0, super::Ordering::Relaxed);
+        endpoints.note_leader("not a URL,http://a:1,http://c:1");
+        assert!(endpoints.shortcut().is_none());
+        endpoints.note_leader("http://c:1,http://B:1");
+        assert_eq!(endpoints.shortcut().unwrap().address.text, "b:1");
+        tokio::time::advance(super::HINT_LIFETIME).await;
+        assert!(endpoints.shortcut().is_none());
+        endpoints.note_leader("http://b:1");
+        endpoints.shortcut().unwrap().shun();
+        assert!(endpoints.shortcut().is_none());
     }
 }

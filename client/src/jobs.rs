@@ -96,7 +96,7 @@ impl Client {
         id: &RequestId,
     ) -> Result<v1::PushJobsResponse, Error> {
         let send = |via| async move { service(via).push_jobs(id.attach(request.clone())).await };
-        self.job_call(self.job_policy(id), send).await
+        self.short_call(id, send).await
     }
 
     /// Reports a failed attempt of a job.
@@ -109,7 +109,7 @@ impl Client {
         id: &RequestId,
     ) -> Result<v1::FailJobResponse, Error> {
         let send = |via| async move { service(via).fail_job(id.attach(request.clone())).await };
-        self.job_call(self.job_policy(id), send).await
+        self.short_call(id, send).await
     }
 
     /// Releases a claim or postpones its job, without counting the attempt.
@@ -122,7 +122,7 @@ impl Client {
         id: &RequestId,
     ) -> Result<v1::ReturnJobResponse, Error> {
         let send = |via| async move { service(via).return_job(id.attach(request.clone())).await };
-        self.job_call(self.job_policy(id), send).await
+        self.short_call(id, send).await
     }
 
     /// Starts the attempt of an isolated job. Idempotent.

@@ -102,6 +102,7 @@ mod endpoints;
 mod error;
 mod floor;
 mod guards;
+mod holds;
 mod incarnation;
 mod inspect;
 mod jobs;
@@ -126,6 +127,7 @@ mod resume_point;
 mod retry;
 mod schedules;
 mod shards;
+mod shortcut;
 #[doc(hidden)]
 pub mod simulation;
 #[cfg(feature = "srv")]

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use baton_client::mvccpb::KeyValue;
-use baton_client::{Client, Get, Txn};
+use baton_client::{Client, Get, Txn, v1};
 use baton_recipes_core::wait_queue::{keys, lock, txn};
 use bytes::Bytes;
 
 use crate::hold::{Hold, Kind, impl_guard};
 use crate::labels::is_denied;
 use crate::resource::{Recipe, Resource, client_for};
-use crate::response::revision;
+use crate::response::needs_transactions;
 use crate::{Acquire, Baton, Error, Grant, LockStatus, Name, SessionId, Token};
 
 /// A fair lock, shared with every client that uses etcd's key layout. Cheap to clone.
@@ -149,7 +149,7 @@ impl Mutex {
     /// # Errors
     /// [`Error::NoSuchHold`] if no holder or waiter has this token, [`Error::Invalid`] for an invalid name, [`Error::Client`] if
     /// there is no response or the outcome is unknown.
-    pub async fn force_release(&self, expect: Token) -> Result<i64, Error> {
+    pub async fn force_release(&self, expect: Token) -> Result<(), Error> {
         LockInfo::force_release(&self.client(), &self.name, expect).await
     }
 }
@@ -236,12 +236,21 @@ impl LockInfo {
     ///
     /// # Errors
     /// As [`Mutex::force_release`](crate::Mutex::force_release).
-    pub async fn force_release(client: &Client, name: &Name, expect: Token) -> Result<i64, Error> {
+    pub async fn force_release(client: &Client, name: &Name, expect: Token) -> Result<(), Error> {
         name.check()?;
         let missing = || Error::NoSuchHold {
             name: name.as_str().to_owned(),
             token: expect.get(),
         };
+        let request = v1::ReleaseRequest {
+            of: Some(v1::release_request::Of::Lock(name.as_str().to_owned())),
+            fencing_token: expect.revision(),
+            forced: true,
+        };
+        match client.release_hold(request).await {
+            Err(error) if needs_transactions(client, &error) => {}
+            response => return response?.released.then_some(()).ok_or_else(missing),
+        }
         let with_token = |prefix: Get| {
             let mut read = prefix.max_create_revision(expect.revision()).keys_only();
             read.request.min_create_revision = expect.revision();
@@ -261,11 +270,7 @@ impl LockInfo {
         }
         let request = lock::force_release(&found, expect.revision());
         let response = client.txn(Txn { request }).await?;
-        if response.succeeded {
-            Ok(revision(response.header.as_ref()))
-        } else {
-            Err(missing())
-        }
+        response.succeeded.then_some(()).ok_or_else(missing)
     }
 
     /// Reads the holder and the waiters of a lock, without a session.

@@ -10,6 +10,7 @@ mod requests;
 mod retry;
 mod runtime;
 mod security;
+mod shortcut;
 mod watches;
 
 use std::time::Duration;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use baton_client::pb::range_request::{SortOrder, SortTarget};
-use baton_client::{Compare, Get, Txn, Watch, WatchError};
+use baton_client::{Compare, Get, Txn, Watch, WatchError, v1};
 use baton_recipes_core::wait_queue::{Position, election, if_free, keys, status};
 use bytes::Bytes;
 
@@ -234,7 +234,9 @@ impl Campaign {
 impl Leadership {
     /// Hands the leadership over to a candidate [with a priority](Election::priority),
     /// regardless of its rank. There is at most one leader at every revision. Returns the revision
-    /// from which the successor leads.
+    /// from which the successor leads. On etcd, or with a namespace, a handover to a candidate of
+    /// the leader's own session takes two transactions. If a better candidate is elected between
+    /// them, the call fails with [`Error::Lost`].
     ///
     /// If [other work uses the term](crate::Grant#work-delays-the-release), the call first fires the
     /// loss signal and waits for that work. The term then ends even if the handover fails.
@@ -283,10 +285,15 @@ impl Leadership {
                 .or_else(Get::key(&own).keys_only())
                 .or_else(Get::key(&successor).keys_only())
         });
+        let request = v1::HandOverRequest {
+            election: name.clone(),
+            fencing_token: token.revision(),
+            to: Some(v1::hand_over_request::To::Session(to.lease())),
+        };
         let shared = self.shared.clone();
         let is_shared = move || shared.strong_count() > 1;
         self.hold
-            .hand_over(txns.collect(), is_shared)
+            .hand_over(request, txns.collect(), is_shared)
             .await?
             .ok_or_else(missing)
     }

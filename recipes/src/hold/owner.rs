@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use baton_client::Txn;
+use baton_client::{Txn, v1};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
 use tracing::instrument::WithSubscriber;
@@ -197,10 +197,11 @@ impl Hold {
         self.grant.ended().await;
     }
 
-    /// Ends the hold with the transactions of a [`Handover`]. Returns `None` if they had no effect.
+    /// Ends the hold with a [`Handover`]. Returns `None` if it had no effect.
     /// `is_shared` tells whether other work shares this guard.
     pub(crate) async fn hand_over(
         &self,
+        request: v1::HandOverRequest,
         txns: Vec<Txn>,
         is_shared: impl Fn() -> bool + Send + Sync + 'static,
     ) -> Result<Option<i64>, Error> {
@@ -224,6 +225,7 @@ impl Hold {
         let is_alone = Box::new(move || is_alone());
         let command = |reply| {
             Command::HandOver(Box::new(Handover {
+                request,
                 txns,
                 is_alone,
                 reply,

@@ -4,7 +4,7 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use baton_client::{BootInstant, Txn};
+use baton_client::{BootInstant, Reason, RequestId, Txn, v1};
 use futures_util::future::{OptionFuture, join};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::sleep;
@@ -17,7 +17,7 @@ use super::reservation::Reservation;
 use super::tenure::{Tenure, confirm};
 use super::usage::{BRIEF_WAIT, Users};
 use super::waiter::{Progress, Waiter};
-use crate::response::{reads, revision};
+use crate::response::{needs_transactions, reads, revision};
 use crate::session::{Enclosing, Shared, label_of};
 use crate::telemetry::{Operation, Stage};
 use crate::{Error, LossReason, Name, Token};
@@ -58,13 +58,15 @@ pub(super) enum Command {
     HandOver(Box<Handover>),
 }
 
-/// A request to end the hold with transactions, of which each runs if the previous one succeeds.
+/// A request to end the hold with a handover.
 pub(super) struct Handover {
-    /// Each failure branch must read the holder's key and the key that would replace it.
+    pub(super) request: v1::HandOverRequest,
+    /// The equivalent of `request` in etcd's API. Each runs if the previous one succeeds, and its
+    /// failure branch must read the holder's key and the key that would replace it.
     pub(super) txns: Vec<Txn>,
     /// Whether the caller is the only user of the hold.
     pub(super) is_alone: Box<dyn Fn() -> bool + Send + Sync>,
-    /// Gets `None` if the conditions of the first transaction fail.
+    /// Gets `None` if the successor cannot lead next.
     pub(super) reply: oneshot::Sender<Result<Option<i64>, Error>>,
 }
 
@@ -151,7 +153,7 @@ impl Serving<'_> {
             End::Handover(handover, result) => {
                 let result = match result {
                     Some(result) => result,
-                    None => hand_over(shared, &handover.txns, token).await,
+                    None => hand_over(shared, &handover, token).await,
                 };
                 let _ = waiter.leave(Some(token)).await;
                 drop(reservation);
@@ -238,7 +240,7 @@ impl Serving<'_> {
                 }
                 Some(Command::Release(reply)) => End::Released(Some(reply)),
                 Some(Command::HandOver(handover)) if (handover.is_alone)() => {
-                    let result = hand_over(shared, &handover.txns, token).await;
+                    let result = hand_over(shared, &handover, token).await;
                     if let Ok(None) | Err(Error::Client(_)) = result {
                         let _ = handover.reply.send(result);
                         continue;
@@ -411,10 +413,32 @@ impl Serving<'_> {
     }
 }
 
-/// Runs the transactions of a [`Handover`]. Returns `None` if they had no effect.
-async fn hand_over(shared: &Shared, txns: &[Txn], token: Token) -> Result<Option<i64>, Error> {
+/// Sends a [`Handover`]. Returns `None` if it had no effect.
+async fn hand_over(
+    shared: &Shared,
+    handover: &Handover,
+    token: Token,
+) -> Result<Option<i64>, Error> {
+    let id = RequestId::random();
+    let request = || shared.client.hand_over(&handover.request, &id);
+    // Boxed to keep the task of every hold small.
+    match Box::pin(shared.retry("hand over", request)).await {
+        Ok(response) => return Ok(Some(response.fencing_token)),
+        Err(Error::Client(error)) if needs_transactions(&shared.client, &error) => {}
+        Err(Error::Client(error)) => {
+            let is = |reason| error.refusal().is_some_and(|it| it.has_reason(reason));
+            return if is(Reason::Conflict) {
+                Ok(None)
+            } else if is(Reason::NotHeld) || is(Reason::AlreadyApplied) {
+                Err(Error::lost(LossReason::Removed))
+            } else {
+                Err(Error::Client(error))
+            };
+        }
+        Err(error) => return Err(error),
+    }
     let mut at = None;
-    for txn in txns {
+    for txn in &handover.txns {
         let response = match shared.retry_txn("hand over", txn).await {
             Err(Error::Client(_)) if at.is_some() => return Err(Error::lost(LossReason::Released)),
             response => response?,

@@ -105,7 +105,7 @@ impl TestServer {
                 let delete = Txn::new().when(hold.compare()).then(Delete::key(&hold.key));
                 Ok(client.txn(delete).await?.succeeded)
             }
-            released => released.map(|_| true),
+            released => released.map(|()| true),
         }
     }
 }

@@ -58,7 +58,7 @@ on_both! {
         let b = server.handle().await;
         let first = a.election("p").campaign("a").await.unwrap();
         let next = candidate(&server, &b, "b", 0).await;
-        proxy.once(Action::DropResponse, |path, message| deletes(path, message, "p/"));
+        proxy.once(Action::DropResponse, |path, message| path.ends_with("/HandOver") || deletes(path, message, "p/"));
         let at = first.hand_over(session_of(&b).await.id()).await.unwrap();
         assert_eq!(next.await.unwrap().unwrap().term().revision(), at);
     }

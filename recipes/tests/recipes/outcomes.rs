@@ -4,12 +4,35 @@ use std::future::pending;
 use std::time::Duration;
 
 use baton_client::Put;
+use baton_client::v1::past_hold::End;
 use baton_recipes::{Baton, Error, LockStatus, LossReason};
 use tokio::sync::mpsc;
 
 use crate::support::{Server, assert_lost, baton, on_both};
 
 const CANDIDATES: &str = "baton.recipes/candidates/";
+
+#[tokio::test]
+async fn the_history_tells_a_forced_release_and_a_handover_from_a_release() {
+    let server = Server::of(&baton(), 1).await;
+    server.client.keep_history(10).await.unwrap();
+    let (a, b) = (server.long_handle().await, server.long_handle().await);
+    let released = a.election("e").campaign("").await.unwrap();
+    released.resign().await.unwrap();
+    let forced = b.election("e").campaign("").await.unwrap();
+    a.mutex("e").force_release(forced.token()).await.unwrap();
+    let leader = a.election("e").campaign("").await.unwrap();
+    let next = tokio::spawn(a.election("e").campaign("").priority(1).into_future());
+    server.wait_for_count(CANDIDATES, 1).await;
+    leader.hand_over(leader.session().id()).await.unwrap();
+    let _next = next.await.unwrap().unwrap();
+    let holds = server.client.history("e", 0).await.unwrap().holds;
+    let ends: Vec<_> = holds.iter().map(|hold| hold.end()).collect();
+    assert_eq!(
+        ends,
+        [End::Released, End::Forced, End::HandedOver, End::None]
+    );
+}
 
 #[test]
 fn a_lock_is_busy_during_the_wait_after_a_recovery() {
@@ -88,10 +111,14 @@ on_both! {
     async fn a_leader_hands_over_to_a_candidate_of_its_own_session(server: Server) {
         let baton = server.long_handle().await;
         let leader = baton.election("e").campaign("old").await.unwrap();
-        let better = server.long_handle().await.election("e").campaign("").priority(0);
-        let _better = tokio::spawn(better.into_future());
         let next = tokio::spawn(baton.election("e").campaign("new").priority(1).into_future());
-        server.wait_for_count(CANDIDATES, 2).await;
+        server.wait_for_count(CANDIDATES, 1).await;
+        // On etcd, the handover takes two transactions, between which a better candidate can win.
+        let other = server.long_handle().await;
+        if server.client.is_baton().await.unwrap() {
+            tokio::spawn(other.election("e").campaign("").priority(0).into_future());
+            server.wait_for_count(CANDIDATES, 2).await;
+        }
         leader.hand_over(leader.session().id()).await.unwrap();
         assert!(next.await.unwrap().unwrap().token() > leader.token());
     }
