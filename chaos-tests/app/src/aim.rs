@@ -39,6 +39,8 @@ struct Group {
     recent: VecDeque<usize>,
     faults: usize,
     turns: usize,
+    /// Number of traces that have caught no holder at a position.
+    failed_traces: usize,
     sweep: Sweep,
     /// The TTL in seconds, if the group consists of [`Kind::Key`]s and has been a target.
     ttl: Option<u64>,
@@ -184,6 +186,7 @@ impl<'a> Aim<'a> {
                 (target.hold, target.replica) = (catch.hold, replica);
                 return Ok(Some((target, Some(trace))));
             }
+            group.failed_traces += 1;
             group.sweep.skips = group.sweep.skips.max(1);
             group.turns += usize::from(group.period(&observer.history).is_some());
         }
@@ -304,8 +307,10 @@ impl<'a> Aim<'a> {
         let steps = self.plan.steps(hold.job.is_some());
         let mut step = steps[group.faults.checked_rem(steps.len())?];
         let missing = self.missing.get(&name);
-        let owed = missing.and_then(|it| it.keys().next().filter(|_| self.is_overtime));
-        step.kind = *owed.unwrap_or(&step.kind);
+        let owed = missing
+            .filter(|_| self.is_overtime)
+            .and_then(|it| coverage::owed(it, group.faults + group.failed_traces));
+        step.kind = owed.unwrap_or(step.kind);
         let untested = missing.and_then(|it| it.get(&step.kind));
         let is_fixed = owed.is_some() || step.is_at_message && self.plan.only.is_some();
         // Periodic holds are too few to be hit by chance. They are traced unless they have no messages.

@@ -29,6 +29,9 @@ const NAMES_MAX: usize = 10;
 /// The kind and the name prefix of similar resources.
 pub type GroupName = (Kind, String);
 
+/// A replica, and the time at which it was last restarted.
+pub type Process = (Option<u8>, Nanos);
+
 /// Lists names in a message.
 pub(crate) fn names(all: impl IntoIterator<Item = impl fmt::Display>) -> String {
     let mut all = all.into_iter();
@@ -83,6 +86,8 @@ pub struct Resource {
     pub is_contended: bool,
     /// The positions that were found in its group. Only one resource of a group has them.
     pub positions: Vec<Position>,
+    /// The group's other positions, which may never come again.
+    pub rare_positions: Vec<Position>,
     /// The resource's holds, oldest first.
     #[serde(skip)]
     pub holds: Vec<usize>,
@@ -322,6 +327,8 @@ pub struct History {
     pub has_breakpoints: bool,
     /// The longest TTL of a targeted holder, in seconds.
     pub ttl: u64,
+    /// Time up to which the writes of run-once tasks were followed by kills, if the plan has those.
+    pub start_up_end: Option<Nanos>,
     /// Time up to which every grant is known to be recorded.
     pub caught_up: Nanos,
     /// Time of the last observation.
@@ -353,15 +360,18 @@ impl History {
     }
 
     /// Replaces the positions of a hold's group.
-    pub(crate) fn set_positions(&mut self, hold: usize, positions: Vec<Position>) {
+    pub(crate) fn set_positions(&mut self, hold: usize, [found, rare]: [Vec<Position>; 2]) {
         let group = self.group_of_hold(hold);
         for index in 0..self.resources.len() {
             let resource = &self.resources[index];
-            if !resource.positions.is_empty() && self.group_of(resource) == group {
+            let has_any = !resource.positions.is_empty() || !resource.rare_positions.is_empty();
+            if has_any && self.group_of(resource) == group {
                 self.resources[index].positions.clear();
+                self.resources[index].rare_positions.clear();
             }
         }
-        self.resources[self.holds[hold].resource].positions = positions;
+        let resource = &mut self.resources[self.holds[hold].resource];
+        (resource.positions, resource.rare_positions) = (found, rare);
     }
 
     /// Returns the holds of a resource, oldest first.
@@ -405,19 +415,48 @@ impl History {
         fault.until.saturating_add(self.ttl * SECOND + EXPIRY_DELAY)
     }
 
-    /// Returns the number of processes that were started other than after a normal exit.
-    pub(crate) fn starts(&self) -> usize {
-        let is_forced = |exit: &&Exit| {
+    /// Returns the exits that start a new process. A command that exits normally is only a loop.
+    fn restarts(&self) -> impl DoubleEndedIterator<Item = &Exit> {
+        self.exits.iter().filter(|exit| {
             let mut faults = self.faults.iter();
             exit.code != 0 || faults.any(|it| (it.from..=it.until).contains(&exit.at))
+        })
+    }
+
+    /// Returns the process of a replica at a time.
+    pub(crate) fn process(&self, replica: Option<u8>, at: Nanos) -> Process {
+        let mut restarts = self.restarts();
+        let restart = restarts.rfind(|it| Some(it.replica) == replica && it.at < at);
+        (replica, restart.map_or(0, |it| it.at))
+    }
+
+    /// Whether each process asks for a group only soon after its start, and only once.
+    pub(crate) fn is_taken_at_starts(&self, group: &[&Resource]) -> bool {
+        let holds = group.iter().flat_map(|it| self.holds_of(it));
+        let holds = Vec::from_iter(holds.filter(|it| it.replica.is_some()));
+        let resources = BTreeSet::from_iter(holds.iter().map(|it| it.resource));
+        let start_up_time = self.first_acquisition().unwrap_or(0) + IDLE_MAX;
+        let is_early = |request: &Request| {
+            let (_, start) = self.process(request.replica, request.from);
+            // A process that starts during the outage has to wait for the cluster.
+            let outage = self.outage().filter(|it| it.from < request.from);
+            request.from.saturating_sub(start_up_time) <= start.max(outage.map_or(0, |it| it.until))
         };
-        self.services.len() + self.exits.iter().filter(is_forced).count()
+        let requests = self.requests.iter();
+        let mut requests =
+            requests.filter(|it| it.replica.is_some() && resources.contains(&it.resource));
+        // A process may retry after a fault, so only the holds that it released count.
+        let mut released = holds.iter().filter(|it| it.normal_duration().is_some());
+        let mut seen = BTreeSet::new();
+        holds.len() <= self.services.len() + self.restarts().count()
+            && released.all(|it| seen.insert((it.resource, self.process(it.replica, it.from))))
+            && requests.all(is_early)
     }
 
     /// Whether a group is only held for a while at the start of each process.
     pub(crate) fn is_for_start_up(&self, group: &[&Resource]) -> bool {
         let holds = Vec::from_iter(group.iter().flat_map(|it| self.holds_of(it)));
-        holds.len() <= self.starts()
+        self.is_taken_at_starts(group)
             && holds.iter().any(|it| it.normal_duration().is_some())
             && holds.iter().all(|it| it.until.is_some() || it.is_orphaned)
     }

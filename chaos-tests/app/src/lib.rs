@@ -32,7 +32,7 @@ pub mod single_fault;
 mod start_up;
 pub mod statement;
 mod supervisor;
-mod sweep;
+pub mod sweep;
 mod target;
 mod trace;
 mod traffic;

@@ -175,6 +175,7 @@ impl Run<'_> {
         } else if !has_violation && judgement.inconclusive.is_empty() {
             judgement.inconclusive = gaps;
         }
+        let coverage_index = self.judgements.len();
         self.judgements.push(judgement);
         if has_outage {
             let judgement = outage::judge(&mut self.observer, options).await?;
@@ -183,6 +184,9 @@ impl Run<'_> {
         }
         if !has_violation {
             self.recover().await?;
+            // A task can begin even after the faults.
+            let gap = coverage::task_gap(&self.observer.history).filter(|_| plan.only.is_none());
+            self.judgements[coverage_index].inconclusive.extend(gap);
         }
 
         self.observer.stage = "stopping the replicas".to_owned();

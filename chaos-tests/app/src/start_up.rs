@@ -20,8 +20,10 @@ use crate::position::{Destination, Position};
 use crate::statement::Statement;
 use crate::trace::Trace;
 
-/// The start-up ends this long after the first acquisition, or after the last awaited hold.
+/// Minimum time for which the start-up outlasts the first acquisition and the last awaited hold.
 const QUIET: Nanos = 2 * SECOND;
+/// The start-up lasts at least for this fraction of `--seconds`, unless `--hits` asks for haste.
+const SECONDS_DIVISOR: u64 = 10;
 /// Number of kills for all locks. It is low, because most locks are not for the start-up.
 const LOCK_KILLS: u64 = 3;
 /// Number of kills for all run-once tasks, unless `--seconds` leaves time for more.
@@ -45,13 +47,20 @@ pub async fn kill_holders(
     let (mut lock_kills, mut task_kills) = (LOCK_KILLS, TASK_KILLS.max(options.seconds / 4));
     // The number of writes of each hold, and the next write to test on each resource.
     let (mut writes, mut goals) = (BTreeMap::new(), BTreeMap::new());
+    let length_min = match options.hits {
+        Some(_) => 0,
+        None => options.seconds * SECOND / SECONDS_DIVISOR,
+    };
     let mut end = None;
     while observer.now() < end.unwrap_or(deadline) {
         let message = trace.next(observer).await?;
         let history = &observer.history;
-        let is_first = end.is_none() && history.first_acquisition().is_some();
-        if is_first || end.is_some() && is_waiting(history, options) {
-            end = Some(history.now + QUIET);
+        if let Some(first) = history.first_acquisition()
+            && (end.is_none() || is_waiting(history, options))
+        {
+            // A single fault waits for its write, however late that comes.
+            let earliest = only.map_or(first + length_min, |_| deadline);
+            end = Some(earliest.max(history.now + QUIET));
         }
         let Some((hold, write)) = message.and_then(|it| Some((writer(history, &it)?, it))) else {
             continue;
@@ -80,6 +89,12 @@ pub async fn kill_holders(
             let untested = (is_task && number > 1).then(|| Position::at_start_up(number));
             let positions = &mut observer.history.resources[resource].positions;
             positions.extend(untested);
+            if is_task {
+                observer
+                    .history
+                    .start_up_end
+                    .get_or_insert(observer.history.now);
+            }
             *goal = 0;
             continue;
         }
@@ -90,6 +105,10 @@ pub async fn kill_holders(
             break;
         }
     }
+    observer
+        .history
+        .start_up_end
+        .get_or_insert(observer.history.now);
     Ok(())
 }
 

@@ -3,25 +3,31 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::fault_kind::FaultKind;
-use crate::history::{Nanos, SECOND};
+use crate::history::{Nanos, Process, SECOND};
 use crate::position::{Destination, Position, Stream};
 
 /// Number of recent holds from which the positions are taken.
-const SAMPLES: usize = 32;
+const SAMPLES: usize = 2048;
 /// Number of messages within which the work of a long-lived holder is assumed to repeat.
 const CYCLE_MAX: usize = 16;
 
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+/// A replica's socket or file.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Connection {
+    /// The replica's number.
     pub replica: u8,
+    /// The replica's `--service`.
     pub service: Option<String>,
+    /// The recipient.
     pub destination: Destination,
+    /// The file descriptor.
     pub descriptor: u64,
 }
 
 /// The messages of one hold, or of about a second of a long-lived hold.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub struct Sample {
+    process: Process,
     counts: BTreeMap<Connection, usize>,
     /// The time of each message, if the hold is long-lived.
     times: Vec<Nanos>,
@@ -30,6 +36,7 @@ pub struct Sample {
 }
 
 impl Sample {
+    /// Counts a message. Only a long-lived hold passes its `time`.
     pub fn add(&mut self, connection: &Connection, time: Option<Nanos>) {
         *self.counts.entry(connection.clone()).or_default() += 1;
         self.times.extend(time);
@@ -48,7 +55,8 @@ impl Sample {
     }
 }
 
-#[derive(Default)]
+/// The sampled holds of one group, and the positions that faults have tried.
+#[derive(Debug, Default)]
 pub struct Sweep {
     samples: VecDeque<Sample>,
     /// The number of each connection's messages outside and inside the holds.
@@ -61,26 +69,28 @@ pub struct Sweep {
 }
 
 impl Sweep {
+    /// Counts a message inside or outside the group's holds.
     pub fn count(&mut self, connection: &Connection, is_in_hold: bool) {
         self.usage.entry(connection.clone()).or_default()[usize::from(is_in_hold)] += 1;
     }
 
-    pub fn learn(&mut self, sample: Sample) {
+    /// Adds the sample of a hold of `process`.
+    pub fn learn(&mut self, sample: Sample, process: Process) {
         if !sample.counts.is_empty() {
             self.samples.truncate(SAMPLES - 1);
-            self.samples.push_front(sample);
+            self.samples.push_front(Sample { process, ..sample });
         }
     }
 
-    pub fn forget(&mut self) {
+    pub(crate) fn forget(&mut self) {
         self.samples.clear();
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.samples.is_empty()
     }
 
-    pub fn stream(&self, connection: &Connection) -> Stream {
+    pub(crate) fn stream(&self, connection: &Connection) -> Stream {
         let [outside, inside] = self.usage[connection];
         Stream {
             from: connection.service.clone(),
@@ -90,7 +100,7 @@ impl Sweep {
         }
     }
 
-    pub fn lengths(&self, sample: &Sample) -> BTreeMap<Stream, usize> {
+    pub(crate) fn lengths(&self, sample: &Sample) -> BTreeMap<Stream, usize> {
         let mut lengths = BTreeMap::new();
         for (connection, count) in &sample.counts {
             *lengths.entry(self.stream(connection)).or_default() += count;
@@ -98,10 +108,23 @@ impl Sweep {
         lengths
     }
 
+    /// Returns the number of messages in one unit of work. A stream that repeats has at least one.
+    fn unit_lengths(&self, sample: &Sample) -> BTreeMap<Stream, usize> {
+        let (mut lengths, units) = (self.lengths(sample), sample.units());
+        for length in lengths.values_mut() {
+            *length = ((*length + units / 2) / units).max(usize::from(*length > 1));
+        }
+        lengths
+    }
+
     /// Returns the known positions, the most promising first. A hold usually ends with its write.
     fn positions(&self, is_long_lived: bool) -> Vec<Position> {
         let mut streams = BTreeMap::<Stream, Vec<usize>>::new();
-        for (stream, length) in self.samples.iter().flat_map(|it| self.lengths(it)) {
+        let lengths = |sample: &Sample| match is_long_lived {
+            true => self.lengths(sample),
+            false => self.unit_lengths(sample),
+        };
+        for (stream, length) in self.samples.iter().flat_map(lengths) {
             streams.entry(stream).or_default().push(length);
         }
         let mut ranked = Vec::new();
@@ -126,23 +149,35 @@ impl Sweep {
         ranked.into_iter().map(|(_, position)| position).collect()
     }
 
-    /// Returns the positions that a run must hit: those that a quarter of the units of work reach.
-    /// A rarer one, such as a reconnection, may never come again.
-    pub fn found(&self, is_long_lived: bool) -> Vec<Position> {
-        let samples = Vec::from_iter(self.samples.iter().map(|it| (self.lengths(it), it.units())));
-        let mut positions = self.positions(is_long_lived);
-        positions.retain(|Position { stream, number }| {
-            let reaching = samples.iter().filter(|(lengths, units)| {
-                let length = lengths.get(stream).unwrap_or(&0);
-                (length + units / 2) / units >= *number
-            });
-            4 * reaching.count() >= samples.len()
-        });
-        positions
+    /// Returns the positions that a run must hit, and the rare ones that no process has reached
+    /// twice. A rare one, such as a step of a login, may never come again.
+    pub fn found(&self, is_long_lived: bool) -> [Vec<Position>; 2] {
+        let samples = Vec::from_iter(
+            self.samples
+                .iter()
+                .map(|it| (it.process, self.unit_lengths(it))),
+        );
+        let (mut found, mut rare) = (Vec::new(), Vec::new());
+        for position in self.positions(is_long_lived) {
+            let reaching = samples
+                .iter()
+                .filter(|(_, lengths)| lengths.get(&position.stream) >= Some(&position.number));
+            let processes = Vec::from_iter(reaching.map(|(process, _)| *process));
+            let is_common = 4 * processes.len() >= samples.len();
+            let is_repeated = BTreeSet::from_iter(&processes).len() < processes.len();
+            // Another thread sends on a shared connection, so a long series there is chance.
+            let is_own = !position.stream.is_shared;
+            if is_common || is_own && is_repeated {
+                found.push(position);
+            } else if is_own && !processes.is_empty() {
+                rare.push(position);
+            }
+        }
+        [found, rare]
     }
 
     /// Returns the position that corresponds to one of another run, in which a server can have had another port.
-    pub fn equivalent(&self, wanted: &Position) -> Position {
+    pub(crate) fn equivalent(&self, wanted: &Position) -> Position {
         let known = self.positions(false);
         let is_service = |it: &Position| matches!(it.stream.to, Destination::Service(_));
         let has_moved =
@@ -157,7 +192,7 @@ impl Sweep {
 
     /// Returns the first of the positions that this kind of fault has tried least often.
     /// Those in `wanted` take precedence.
-    pub fn next(
+    pub(crate) fn next(
         &mut self,
         kind: FaultKind,
         is_long_lived: bool,

@@ -10,7 +10,7 @@ use anyhow::Result;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use crate::breakpoint::Breakpoint;
-use crate::history::{History, JobState, MILLISECOND, Nanos, SECOND};
+use crate::history::{History, Hold, JobState, MILLISECOND, Nanos, SECOND};
 use crate::message::Message;
 use crate::observer::{Observer, POLL_INTERVAL};
 use crate::position::{Destination, Position};
@@ -182,7 +182,8 @@ impl Trace {
             samples.retain(|hold, sample| {
                 let has_ended = history.holds[*hold].until.is_some();
                 if has_ended || is_long_lived && is_sampled {
-                    sweep.learn(std::mem::take(sample));
+                    let Hold { replica, from, .. } = history.holds[*hold];
+                    sweep.learn(std::mem::take(sample), history.process(replica, from));
                 }
                 let service = history.holds[*hold]
                     .replica

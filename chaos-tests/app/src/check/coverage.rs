@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chaos_tests::report::describe::seconds;
 use chaos_tests::verdict::Judgement;
 
 use super::checker::COVERAGE;
@@ -12,6 +13,8 @@ use crate::position::{Destination, Position, Stream};
 
 /// The faults that are aimed at positions.
 const AT_POSITIONS: [FaultKind; 2] = [FaultKind::Kill, FaultKind::Pause];
+/// Number of run-once tasks from which they count as regular work, such as one task per order.
+const RECURRING_TASKS: usize = 3;
 
 fn holds<'a>(history: &'a History, group: &'a [&Resource]) -> impl Iterator<Item = &'a Hold> {
     group.iter().flat_map(|it| history.holds_of(it))
@@ -44,6 +47,11 @@ fn is_uncontested<'a>(history: &History, faults: impl Iterator<Item = &'a Fault>
     pauses.peek().is_some() && pauses.all(|it| lacks_successor(history, it))
 }
 
+/// Whether a pause has to be repeated, because the group's replicas contend and none took over.
+fn is_wasted(history: &History, group: &[&Resource], fault: &Fault) -> bool {
+    lacks_successor(history, fault) && group.iter().any(|it| it.is_contended)
+}
+
 /// Returns the positions of a group that one kind of fault has tested, and the others.
 fn positions<'a>(
     history: &'a History,
@@ -51,7 +59,8 @@ fn positions<'a>(
     group: &[&'a Resource],
     kind: FaultKind,
 ) -> [BTreeSet<&'a Position>; 2] {
-    let hits = hits_on(history, name).filter(|it| it.kind == kind);
+    let hits =
+        hits_on(history, name).filter(|it| it.kind == kind && !is_wasted(history, group, it));
     let tested: BTreeSet<&Position> = hits.flat_map(|it| &it.position).collect();
     // A successor would finish the work of the start-up, so a pause there could not be repeated.
     let applies = |it: &&Position| kind == FaultKind::Kill || it.stream.to != Destination::StartUp;
@@ -96,13 +105,22 @@ pub fn coverage(history: &History) -> Judgement {
 /// The positions that a group still needs each kind of fault at. Empty if it needs any fault.
 pub type Missing = BTreeMap<FaultKind, BTreeSet<Position>>;
 
+/// Returns the kind of fault for a group's `attempt`-th try in overtime. The kinds take turns, so
+/// that a position that one cannot reach does not block the other.
+pub fn owed(missing: &Missing, attempt: usize) -> Option<FaultKind> {
+    missing
+        .keys()
+        .nth(attempt.checked_rem(missing.len())?)
+        .copied()
+}
+
 /// Returns the groups that need more faults before the run can pass.
 pub fn missing(history: &History, plan: &Plan) -> BTreeMap<GroupName, Missing> {
-    let (starts, mut all) = (history.starts(), BTreeMap::new());
+    let mut all = BTreeMap::new();
     for (name, group) in history.groups() {
         let own = || holds(history, &group).filter(|it| it.replica.is_some());
         // A lock that is taken briefly at startup is gone before a fault can be aimed.
-        let is_in_use = own().count() > starts
+        let is_in_use = !history.is_taken_at_starts(&group)
             || own().any(|it| it.until.unwrap_or(history.now) > it.from + LONG_LIVED);
         let is_spared = is_in_use
             && plan.targets(&name)
@@ -131,6 +149,14 @@ pub fn gaps(history: &History, plan: &Plan) -> Vec<String> {
     let groups = history.groups();
     let reason = |(name, missing): (GroupName, Missing)| {
         let group = names(&groups[&name]);
+        let is_contention_low = missing.contains_key(&FaultKind::Pause)
+            && hits_on(history, &name).any(|it| is_wasted(history, &groups[&name], it));
+        let remedy = match is_contention_low {
+            true => {
+                "a pause counts only if another replica takes over, so make the replicas contend, or raise --seconds"
+            }
+            false => "raise --seconds, or shorten the TTL",
+        };
         let lack = |(kind, positions): (&FaultKind, &BTreeSet<Position>)| {
             let positions = describe(&positions.iter().collect());
             format!("no {} before {positions}", kind.name())
@@ -141,10 +167,33 @@ pub fn gaps(history: &History, plan: &Plan) -> Vec<String> {
             }
             lacks => format!("the run is incomplete, because {group} had {lacks}"),
         };
-        format!("{problem}: raise --seconds, or shorten the TTL")
+        format!("{problem}: {remedy}")
     };
     let reasons = missing(history, plan).into_iter().map(reason);
     reasons.chain(producer_gap(history, plan)).collect()
+}
+
+/// Returns a reason against a pass if a run-once task has escaped the kills of the start-up.
+pub fn task_gap(history: &History) -> Option<String> {
+    let end = history.start_up_end?;
+    let has_escaped = |task: &&Resource| {
+        let mut attempts = history.holds_of(task);
+        task.is_run_once()
+            && attempts.clone().any(|it| it.replica.is_some())
+            && !attempts.any(|it| it.normal_duration().is_some() && it.until <= Some(end))
+    };
+    let tasks = Vec::from_iter(history.resources.iter().filter(has_escaped));
+    let groups = BTreeSet::from_iter(tasks.iter().map(|it| history.group_of(it)));
+    let has_kill = |name: &GroupName| hits_on(history, name).any(|it| it.kind == FaultKind::Kill);
+    let is_regular_work = tasks.len() >= RECURRING_TASKS && groups.iter().any(has_kill);
+    (!tasks.is_empty() && !is_regular_work).then(|| {
+        format!(
+            "the run is incomplete, because {} did not finish during the kills of the start-up, \
+             which ended at {}: run the task earlier, or raise --seconds and omit --hits",
+            names(&tasks),
+            seconds(end)
+        )
+    })
 }
 
 /// Returns a reason against a pass if a producer has not been killed on both sides of a push.
@@ -184,12 +233,17 @@ pub fn tested(history: &History) -> Vec<String> {
             group.iter().partition(|it| is_hit(history, &[it]));
         let mut line = format!("{}: {counts}", names(hit));
         for kind in AT_POSITIONS {
-            for (prefix, positions) in ["", "no "]
-                .iter()
-                .zip(&positions(history, &name, &group, kind))
-            {
+            let [tested, untested] = positions(history, &name, &group, kind);
+            let rare = group.iter().flat_map(|it| &it.rare_positions);
+            let rare = BTreeSet::from_iter(rare.filter(|it| !tested.contains(it)));
+            for (prefix, positions, suffix) in [
+                ("", tested, ""),
+                ("no ", untested, ""),
+                ("no ", rare, ", which no process reached twice"),
+            ] {
                 if !positions.is_empty() {
-                    line += &format!("\n  {prefix}{} before {}", kind.name(), describe(positions));
+                    let positions = describe(&positions);
+                    line += &format!("\n  {prefix}{} before {positions}{suffix}", kind.name());
                 }
             }
         }

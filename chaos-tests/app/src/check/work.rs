@@ -2,7 +2,10 @@
 
 use super::effect;
 use crate::events::Phase;
-use crate::history::{History, Hold, IDLE_MAX, Nanos, SECOND};
+use crate::history::{History, Hold, IDLE_MAX, LONG_LIVED, Nanos, SECOND};
+
+/// Number of effects late in undisturbed holds that show work throughout a term.
+const ONGOING_EFFECTS: usize = 3;
 
 /// The state of some work after the last fault.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -57,9 +60,17 @@ impl<'a> Work<'a> {
 
         // A leader that works only at the start of each term is done until its next term.
         let is_continuous = effects.iter().any(|(hold, at)| *at > hold.from + SECOND);
+        // A leader that used to work throughout its term must do more than open the next one.
+        let mid_term = effects.iter().filter(|(hold, at)| {
+            let mut faults = history.faults.iter();
+            *at > hold.from + LONG_LIVED && !faults.any(|it| it.until > hold.from && it.from < *at)
+        });
+        let is_ongoing = mid_term.take(ONGOING_EFFECTS).count() == ONGOING_EFFECTS;
         let has_resumed = effects.iter().any(|(hold, at)| {
+            let is_opening = hold.until.is_none() && *at <= hold.from + SECOND;
             let has_survived = hold.until.is_none_or(|it| it > history.settled(fault));
             (replica.is_none() || hold.replica == replica)
+                && !(is_ongoing && is_opening)
                 && (hold.from > fault.until
                     || has_survived && (*at > fault.until || !is_continuous))
         });

@@ -1,8 +1,11 @@
 //! Locks with other key layouts, and resources that no fault has hit.
 
 use baton_chaos::check::{self, coverage};
-use baton_chaos::fault_kind::FaultKind::Pause;
+use baton_chaos::fault_kind::FaultKind::{Kill, Pause};
+use baton_chaos::history::Exit;
 use baton_chaos::plan::Plan;
+use baton_chaos::position::{Destination, Position};
+use baton_chaos::sweep::{Connection, Sample, Sweep};
 use serde_json::json;
 
 use crate::scenario::{Scenario, assert_contains};
@@ -77,14 +80,16 @@ fn pauses_are_inconclusive_unless_another_replica_takes_over() {
     }
 }
 
+fn position(number: usize) -> Position {
+    serde_json::from_value(json!({"to": "sqlite", "number": number})).unwrap()
+}
+
 /// An election with two positions, of which only the first has had a pause.
 fn partly_paused() -> Scenario {
-    let position =
-        |number| serde_json::from_value(json!({"to": "sqlite", "number": number})).unwrap();
     let mut run = Scenario::default();
     run.join("l", 1);
     run.join("l", 2);
-    run.pause(true, |run| run.history.holds[0].is_hit = true);
+    run.pause(true, Scenario::expire);
     run.history.faults[0].position = Some(position(1));
     run.history.resources[0].positions = vec![position(1), position(2)];
     run
@@ -103,6 +108,110 @@ fn a_position_needs_only_the_faults_of_the_plan() {
     let mut run = partly_paused();
     run.history.resources[0].positions.pop();
     assert!(coverage::gaps(&run.history, &Plan::new(1, &[Pause])).is_empty());
+}
+
+#[test]
+fn a_pause_without_a_successor_does_not_test_its_position() {
+    let mut run = partly_paused();
+    run.history.holds[1].from = run.history.faults[0].until + 1;
+    assert_contains(
+        &coverage::gaps(&run.history, &Plan::new(1, &[Pause]))[0],
+        "no pause before SQLite transaction 1-2: a pause counts only if another replica takes over",
+    );
+}
+
+#[test]
+fn the_missing_kinds_of_fault_take_turns() {
+    let missing = coverage::missing(&partly_paused().history, &Plan::new(1, &[]));
+    let missing = missing.values().next().unwrap();
+    assert_eq!(
+        [0, 1, 2].map(|attempt| coverage::owed(missing, attempt).unwrap()),
+        [Pause, Kill, Pause]
+    );
+}
+
+fn take(run: &mut Scenario, name: &str, replica: i64) {
+    run.join(name, replica);
+    run.delete(&format!("{name}/{replica}"));
+}
+
+#[test]
+fn a_task_is_a_gap_unless_it_finishes_during_the_start_up() {
+    let mut run = Scenario::default();
+    take(&mut run, "baton.recipes/once/early/line", 1);
+    run.history.start_up_end = Some(run.history.now);
+    assert_eq!(coverage::task_gap(&run.history), None);
+    take(&mut run, "baton.recipes/once/late/line", 1);
+    assert_contains(
+        &coverage::task_gap(&run.history).unwrap(),
+        "because `baton.recipes/once/late/line` did not finish",
+    );
+}
+
+#[test]
+fn recurring_tasks_need_only_a_kill_of_one_of_them() {
+    let mut run = Scenario::default();
+    run.history.start_up_end = Some(0);
+    for order in 0..3 {
+        take(
+            &mut run,
+            &format!("baton.recipes/once/order-{order}/line"),
+            1,
+        );
+    }
+    assert!(coverage::task_gap(&run.history).is_some());
+    run.pause(true, |_| ());
+    run.history.faults[0].kind = Kill;
+    assert_eq!(coverage::task_gap(&run.history), None);
+}
+
+#[test]
+fn a_lock_needs_its_faults_unless_each_process_takes_it_once_at_its_start() {
+    for (is_restarted, replica, delay, gaps) in [
+        (false, 2, 1, 0),
+        (true, 1, 1, 0),
+        (false, 1, 1, 1),
+        (false, 2, 30, 1),
+    ] {
+        let mut run = Scenario::default();
+        run.history.services = vec![None; 3];
+        take(&mut run, "l", 1);
+        run.history.resources[0].positions = vec![position(1)];
+        run.history.exits.extend(is_restarted.then_some(Exit {
+            replica: 1,
+            at: run.history.now,
+            code: 137,
+            is_crash: false,
+        }));
+        run.wait(delay);
+        take(&mut run, "l", replica);
+        let found = coverage::gaps(&run.history, &Plan::new(1, &[]));
+        assert_eq!(found.len(), gaps, "{is_restarted} {replica} {delay}");
+    }
+}
+
+#[test]
+fn a_position_that_few_holds_reach_is_found_once_a_process_has_reached_it_twice() {
+    let connection = Connection {
+        replica: 1,
+        service: None,
+        destination: Destination::Sqlite,
+        descriptor: 0,
+    };
+    let mut sweep = Sweep::default();
+    // Two processes send three messages once each, and one of them later sends two.
+    for (length, start) in [(3, 0), (3, 1), (2, 1)].into_iter().chain([(1, 1); 100]) {
+        let mut sample = Sample::default();
+        for _ in 0..length {
+            sweep.count(&connection, true);
+            sample.add(&connection, None);
+        }
+        sweep.learn(sample, (Some(1), start));
+    }
+    assert_eq!(
+        sweep.found(false),
+        [vec![position(1), position(2)], vec![position(3)]]
+    );
 }
 
 #[test]

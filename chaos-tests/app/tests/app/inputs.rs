@@ -111,3 +111,13 @@ fn a_mutated_query_that_ends_in_a_write_is_never_a_read() {
         assert_ne!(Statement::classify(&bytes), Some(Statement::Read));
     }
 }
+
+#[test]
+fn preparing_a_statement_is_a_message_only_together_with_its_execution() {
+    let classify = |rest: &[u8]| {
+        let parse = b"P\0\0\0\x15\0DELETE FROM t\0\0\0".as_slice();
+        Statement::classify(&[parse, rest, b"S\0\0\0\x04"].concat())
+    };
+    assert_eq!(classify(b""), None);
+    assert_eq!(classify(b"E\0\0\0\x09\0\0\0\0\0"), Some(Statement::Write));
+}

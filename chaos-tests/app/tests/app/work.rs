@@ -57,6 +57,21 @@ fn only_an_applied_or_skipped_effect_is_progress() {
 }
 
 #[test]
+fn a_leader_that_worked_throughout_its_term_must_do_more_than_open_the_next() {
+    for (delay, expected) in [(0, Outcome::Invalid), (2, Outcome::Valid)] {
+        let mut run = Scenario::default();
+        let old = run.join("l", 1);
+        work(&mut run, old);
+        work(&mut run, old);
+        run.outage(&["l/1"]);
+        let new = run.join("l", 1);
+        run.wait(delay);
+        run.report(new, "done");
+        assert_eq!(outcome(&mut run), expected, "{delay}");
+    }
+}
+
+#[test]
 fn the_last_effect_of_the_former_leader_is_no_progress() {
     let (mut run, _) = reelection(0);
     run.report(run.history.holds[0].token, "done");
