@@ -15,8 +15,6 @@ inputs() {
         ;;
     sdks) set -- . "$no_rust_tests" ;;
     sdk_lints) set -- sdk examples packaging/helm packaging/helm-tests ;;
-    helm_chart) set -- packaging/{helm,helm-tests,kubernetes.yaml} ;;
-    debian_package) set -- packaging ':!packaging/helm*' "$no_pgo" docs/{install,from-etcd}.md server/base/src/config ;;
     .ci/check-tools) set -- tools/fuzz tools/interop proto/generator sdk clippy.toml ;;
     workload) set -- . ':!docs' ':!examples' ':!packaging' ':(exclude,glob)*.md' "$no_app" "$no_rust_tests" ;;
     .ci/check-api) set -- "${libraries[@]}" ;;
@@ -37,8 +35,9 @@ inputs() {
     chaos_libraries) product_and sdk/python examples/chaos && return ;;
     third_party_clients) product_and tools/interop && return ;;
     packages) code_and_pages docs/{install,from-etcd,kubernetes,languages/python}.md 'sdk/*README.md' && return ;;
+    slow_tests) without docs '*.md' packaging/pgo && return ;;
     tutorial) code_and_pages docs/{tutorial,database}.md && return ;;
-    site | release_files) set -- . ':!.ci' ':!.github' ;;
+    manual_examples | site | release_files) set -- . ':!.ci' ':!.github' ;;
     *) set -- . ;;
     esac
     printf '%s\n' "$@"
@@ -115,19 +114,6 @@ unless_passed() {
     fi
 }
 
-# if_changed CHECK: like unless_passed, but also skips a check whose inputs are those of the last
-# release, which passed it. A new machine then does not repeat the check.
-if_changed() {
-    local pathspecs
-    mapfile -t pathspecs < <(inputs "$1")
-    if [ -n "${input_hashes[$1]-}" ] && is_as_released "${pathspecs[@]}"; then
-        echo "== skipped $1: its inputs are those of release ${release:0:8}"
-        record_step "$1" skipped 0 0
-    else
-        unless_passed "$1"
-    fi
-}
-
 dependencies=$tools/dependencies
 
 # Gives a fresh clone the third-party crates that an earlier run compiled. Cargo rebuilds those that no longer match.
@@ -138,11 +124,12 @@ restore_dependencies() {
     mv -T "target/debug.$$" target/debug
 }
 
+# save_dependencies STAGE: saves the compiled third-party crates, unless the cache has those of this stage.
 # The workspace's own crates are not saved: Cargo judges them by modification time, which means nothing in another clone.
 save_dependencies() {
     local version copy=target/dependencies.$$
     version=$({ rustc -vV && cat Cargo.lock Cargo.toml .cargo/config.toml; } | sha256sum)
-    [ "$version" != "$(cat "$dependencies/version" 2>/dev/null)" ] || return 0
+    ! grep -qsxF "$version $1" "$dependencies/version" || return 0
     # The layout below target/debug is private to Cargo, so copy all of it and let Cargo clean up.
     mkdir -p "$copy"
     cp -al target/debug "$copy"
@@ -151,7 +138,8 @@ save_dependencies() {
     # The programs, the packages and Cargo's lock files.
     find "$copy/debug" -maxdepth 1 -type f -delete
     cargo clean --quiet --workspace --target-dir "$copy"
-    echo "$version" >"$copy/version"
+    grep -sF "$version " "$dependencies/version" >"$copy/version" || :
+    echo "$version $1" >>"$copy/version"
     cp -a "$copy" "$dependencies.$$"
     rm -rf "$copy"
     # Another clone's gate may be restoring or saving.
