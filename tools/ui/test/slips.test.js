@@ -102,6 +102,21 @@ test("a policy that deletes jobs says how many, and asks first", async () => {
     await ui.shows("Dead job retention 1 ms")
 })
 
+test("a policy's warning gives a range if there are too many jobs to check", async t => {
+    await openDeadJobs("countless", 1)
+    // The queue appears to have 15,000 dead jobs. One of each page is old.
+    const jobs = Array.from({ length: 1000 }, (_, index) => ({ died_ms: String(index && Date.now()) }))
+    t.after(() => Promise.all(["get", "jobs"].map(call => ui.page.unroute(`**/v1/queue/${call}`))))
+    await ui.page.route("**/v1/queue/get", route => route.fulfill({ json: { queue: "countless", stats: { dead: "15000" } } }))
+    await ui.page.route("**/v1/queue/jobs", route =>
+        route.request().postDataJSON().without_content ? route.fulfill({ json: { jobs, next: "more" } }) : route.fallback(),
+    )
+    await ui.click("Edit…")
+    await ui.submit({ "Dead job retention": "14 d" })
+    await ui.shows("This policy deletes between 10 and 5,010 dead jobs (only 10,000 of 15,000 were checked) at once.")
+    await ui.click("Close", ui.dialog)
+})
+
 test("a mistyped URL offers nothing that would create a queue or a semaphore", async () => {
     for (const kind of ["queue", "semaphore"]) {
         await ui.go(`${kind}/unit`)

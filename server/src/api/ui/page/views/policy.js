@@ -25,7 +25,7 @@ const SETTINGS = [
 ]
 
 const JOBS_PER_PAGE = 1000
-/** The jobs beyond these pages count as expiring. */
+/** Bounds the wait for the warning. Jobs are not listed by age, so any later job may expire. */
 const COUNTED_PAGES_MAX = 10
 
 /**
@@ -43,7 +43,7 @@ const EXPIRIES = [
 ]
 
 /**
- * Describes the jobs in one state that a new policy deletes at once, if there are any.
+ * Describes the jobs in one state that a new policy deletes at once, if there may be any.
  * @param {pb.QueueInfo} info
  * @param {pb.QueuePolicy} policy
  * @param {(typeof EXPIRIES)[number]} expiry
@@ -51,7 +51,7 @@ const EXPIRIES = [
 async function expiringJobs({ queue, stats, policy: before = {} }, policy, { state, stat, since, retention }) {
     if (retention(policy) >= retention(before)) return undefined
     const cutoff = Date.now() - retention(policy)
-    let [kept, expired, hasParts, after] = [0, 0, false, ""]
+    let [checked, expired, parts, after] = [0, 0, 0, ""]
     for (let page = 0; page === 0 || (after && page < COUNTED_PAGES_MAX); page++) {
         const { jobs = [], next = "" } = await call("/v1/queue/jobs", {
             queue,
@@ -61,14 +61,18 @@ async function expiringJobs({ queue, stats, policy: before = {} }, policy, { sta
             without_content: true,
         })
         const old = jobs.filter(info => int(info[since]) <= cutoff)
-        kept += jobs.length - old.length
+        checked += jobs.length
         expired += old.length
         // A dead part stays for as long as a job waits for its set.
-        hasParts ||= state === "DEAD" && old.some(info => info.job?.part_of)
+        if (state === "DEAD") parts += old.filter(info => info.job?.part_of).length
         after = next
     }
-    if (after) expired = int(stats?.[stat]) - kept
-    return expired > 0 && `${after || hasParts ? "up to " : ""}${count(expired, `${stat} job`)}`
+    const unchecked = after ? Math.max(0, int(stats?.[stat]) - checked) : 0
+    const [min, max] = [expired - parts, expired + unchecked]
+    if (max === 0) return undefined
+    const jobs = count(max, `${stat} job`)
+    const range = min === max ? jobs : `between ${number(min)} and ${jobs}`
+    return unchecked > 0 ? `${range} (only ${number(checked)} of ${number(stats?.[stat])} were checked)` : range
 }
 
 /**
