@@ -3,7 +3,7 @@
 import assert from "node:assert/strict"
 import { after, test } from "node:test"
 import { launch, Ui } from "./browser.js"
-import { Cluster } from "./cluster.js"
+import { Cluster, eventually } from "./cluster.js"
 
 const browser = await launch()
 after(() => browser.close())
@@ -134,4 +134,31 @@ test("the next user sees no search, draft or notice of the previous one", async 
     await ui.shows("Overview Thresholds")
     await ui.go("keys/ops/key?q=payroll")
     await ui.shows(/0 keys ops\/key Size .* Show history$/)
+})
+
+test("Back and Forward keep a user's URLs, also after a reload", async () => {
+    for (const route of ["keys?q=first", "locks"]) await ui.go(route)
+    await ui.page.reload()
+    await ui.page.goBack()
+    await ui.shows("0 keys")
+    assert.equal(ui.page.url(), `${cluster.url}/ui/#/keys?q=first`)
+})
+
+test("after a sign-out, Back shows no URL of the previous user", async t => {
+    const ui = await Ui.open(t, browser, cluster, "lock/payroll")
+    await ui.signIn("root")
+    await ui.shows("The lock is free")
+    // The entries before this one belong to another document.
+    await ui.page.goto(`${cluster.url}/version`)
+    await ui.go("keys")
+    await ui.main.getByRole("searchbox").fill("payroll")
+    await ui.main.getByRole("link", { name: "payroll/plan" }).click()
+    await ui.shows("Mod revision")
+    assert.doesNotMatch(await ui.page.title(), /payroll/)
+    await ui.go("locks")
+    await ui.signOut()
+    for (const path of ["ui/", "ui/", "version", "ui/"]) {
+        await ui.page.goBack()
+        await eventually(async () => assert.equal(ui.page.url(), `${cluster.url}/${path}`))
+    }
 })

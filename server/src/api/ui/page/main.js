@@ -70,7 +70,8 @@ function app() {
         return h("p", { class: "loading" }, "Connecting…")
     const { page, bytes, name } = route()
     const tab = TABS.find(tab => Object.hasOwn(tab.pages, page))
-    document.title = [escapeBytes(bytes), tab?.title, "Baton"].filter(Boolean).join(" · ")
+    // The browser's history lists titles, also after a sign-out.
+    document.title = [!user.name && escapeBytes(bytes), tab?.title, "Baton"].filter(Boolean).join(" · ")
     // The page goes first, because its requests determine whether its data is stale.
     const content = tab?.pages[page]?.(name) ?? empty("Page not found", pageLink("", "Go to the overview"))
     const outage = currentOutage()

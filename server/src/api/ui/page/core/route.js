@@ -47,6 +47,6 @@ export function urlWith(changes) {
  * @param {Parameters} changes
  */
 export function setParameters(changes) {
-    history.replaceState(null, "", urlWith(changes))
+    history.replaceState(history.state, "", urlWith(changes))
     redraw()
 }

@@ -66,7 +66,7 @@ export function pager(next, isEmpty) {
     const current = urlWith({ after })
     const previous = previousPages.get(current)
     if (isEmpty && !next) {
-        history.replaceState(null, "", previous ?? urlWith({}))
+        history.replaceState(history.state, "", previous ?? urlWith({}))
         redraw()
     }
     const remember = () => void previousPages.set(urlWith({ after: next }), current)

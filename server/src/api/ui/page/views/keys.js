@@ -51,7 +51,14 @@ export function keysPage() {
 
 function openForm() {
     const onsubmit = (/** @type {SubmitEvent} */ event) => void (location.hash = url("keys", formValues(event).key))
-    const input = h("input", { name: "key", class: "mono", required: true, spellcheck: "false", autocapitalize: "none" })
+    const input = h("input", {
+        name: "key",
+        class: "mono",
+        required: true,
+        autocomplete: "off",
+        spellcheck: "false",
+        autocapitalize: "none",
+    })
     return h(
         "form",
         { class: "card editor", onsubmit },

@@ -11,6 +11,25 @@ import { problemCallouts } from "./problems.js"
 
 /** The key in `sessionStorage` that marks a sign-out which has left its token valid. */
 const NOT_REVOKED = "not revoked"
+/** The key in `sessionStorage` of a random ID that changes whenever a user leaves the tab. */
+const VISIT = "visit"
+
+const visit = sessionStorage.getItem(VISIT) ?? crypto.getRandomValues(new BigUint64Array(1)).join()
+sessionStorage.setItem(VISIT, visit)
+
+/**
+ * Marks the current history entry as this user's, and drops its URL if it was an earlier user's.
+ * A page can neither delete entries nor edit any but the current one.
+ */
+function claimHistoryEntry() {
+    const isForeign = history.state !== null && history.state !== visit
+    history.replaceState(visit, "", isForeign ? location.pathname : location.href)
+}
+
+claimHistoryEntry()
+addEventListener("popstate", claimHistoryEntry)
+// The back/forward cache can restore an earlier user's page with all its data.
+addEventListener("pageshow", ({ persisted }) => persisted && sessionStorage.getItem(VISIT) !== visit && reload())
 
 /** @type {{ isLeaving?: boolean, isBusy?: boolean, failure?: string } | undefined} Absent while the pages are shown. */
 let state
@@ -30,11 +49,18 @@ function resume() {
     reset()
 }
 
-/** Drops all that a user has left in this tab, including the URL. Only a reload is certain to reach the state of every view. */
-function startOver() {
+/** Drops the page's data and its URL. Only a reload is certain to reach the state of every view. */
+function reload() {
     drafts.clear()
+    document.body.replaceChildren()
     history.replaceState(null, "", location.pathname)
     location.reload()
+}
+
+/** Drops all that a user has left in this tab. */
+function startOver() {
+    sessionStorage.removeItem(VISIT)
+    reload()
 }
 
 async function leave() {
@@ -81,6 +107,7 @@ export function signInPage() {
     const status = poll("auth status", () => call("/v3/auth/status", {}), { seconds: 5 }).value
     if (status && !status.enabled) {
         sessionStorage.clear()
+        sessionStorage.setItem(VISIT, visit)
         resume()
     }
     const name = {
