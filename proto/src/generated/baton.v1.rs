@@ -1858,7 +1858,7 @@ pub struct PushJobsRequest {
     pub capacity: u64,
     /// For a list that takes several requests, the number of its jobs in later requests. The capacity
     /// and the quotas must have room for them too, so that the list is admitted or refused as a whole.
-    /// They are assumed to have the size and the share of duplicates of this request's jobs.
+    /// They are assumed to have the size of this request's jobs.
     #[prost(uint64, tag = "4")]
     pub remaining: u64,
     /// Marks a later request of a list whose first request succeeded. The capacity does not apply, and a
