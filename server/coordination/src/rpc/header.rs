@@ -9,7 +9,7 @@ pub fn at(core: &Core, revision: i64) -> ResponseHeader {
         cluster_id: core.cluster_id(),
         member_id: core.member_id(),
         revision,
-        raft_term: core.membership().raft_status().term,
+        raft_term: core.membership().reported_term(),
     }
 }
 

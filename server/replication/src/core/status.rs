@@ -41,6 +41,11 @@ impl Membership<'_> {
         }
     }
 
+    /// Returns the term of [`raft_status`](Self::raft_status), without the cost of its other fields.
+    pub fn reported_term(self) -> u64 {
+        self.core.shared.raft.reported_term()
+    }
+
     /// Returns the highest commit index seen so far, at least `known`. The index that Raft reports can decrease, because a new
     /// leader tells its followers only what was committed in its own term.
     fn committed_index(self, known: u64) -> u64 {

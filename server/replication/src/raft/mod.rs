@@ -497,6 +497,12 @@ impl Raft {
         }
     }
 
+    /// Returns the term of [`view`](Self::view), without the cost of its other fields.
+    pub fn reported_term(&self) -> u64 {
+        let metrics = self.inner.metrics();
+        metrics.borrow_watched().current_term.0
+    }
+
     /// Returns the current Raft state.
     pub fn view(&self) -> View {
         let metrics = self.inner.metrics();

@@ -26,6 +26,7 @@ use crate::api::upload::Upload;
 const STATUS: &str = "grpc-status";
 const MESSAGE: &str = "grpc-message";
 const TIMEOUT: &str = "grpc-timeout";
+const OK: &str = "0";
 const UNIMPLEMENTED: &str = "12";
 /// Time without progress after which a large request fails, so that its memory is freed.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -295,12 +296,16 @@ pub(super) struct Counted {
 impl Counted {
     /// Records the call's outcome if these headers or trailers contain a gRPC status.
     fn conclude(&mut self, headers: &mut HeaderMap) {
-        if !headers.contains_key(STATUS) {
+        let Some(status) = headers.get(STATUS) else {
             return;
-        }
-        translate_decode_error(headers);
-        add_default_reason(headers);
-        let code = header(headers, STATUS).and_then(|code| code.parse().ok());
+        };
+        let code = if status == OK {
+            Some(Code::Ok as usize)
+        } else {
+            translate_decode_error(headers);
+            add_default_reason(headers);
+            header(headers, STATUS).and_then(|code| code.parse().ok())
+        };
         if let Some(receipt) = self.receipt.take() {
             receipt.delivered();
         }

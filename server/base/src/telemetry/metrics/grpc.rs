@@ -69,10 +69,9 @@ pub struct Calls {
 
 #[derive(Debug)]
 struct Series {
-    methods: BTreeMap<&'static str, Arc<Method>>,
+    /// By the length of the path and then by the path, because most paths share a long prefix.
+    methods: BTreeMap<(usize, &'static str), Arc<Method>>,
     versions: RwLock<BTreeMap<String, Version>>,
-    received_bytes: Counter,
-    sent_bytes: Counter,
 }
 
 /// Calls by clients of one version.
@@ -91,6 +90,9 @@ struct Method {
     handled: [Counter; CODES.len()],
     received: Counter,
     sent: Counter,
+    /// This and the next series are shared by all methods.
+    received_bytes: Counter,
+    sent_bytes: Counter,
     seconds: Option<Histogram>,
 }
 
@@ -98,13 +100,12 @@ impl Calls {
     /// Registers the series for every method and code. Latency histograms are registered only if `extensive`.
     pub fn new(extensive: bool) -> Self {
         let methods = RPCS.iter().chain(HEALTH);
-        let methods = methods.map(|path| (*path, Arc::new(Method::new(path, extensive))));
+        let methods =
+            methods.map(|path| ((path.len(), *path), Arc::new(Method::new(path, extensive))));
         Self {
             series: Arc::new(Series {
                 methods: methods.collect(),
                 versions: RwLock::default(),
-                received_bytes: metrics::counter!("etcd_network_client_grpc_received_bytes_total"),
-                sent_bytes: metrics::counter!("etcd_network_client_grpc_sent_bytes_total"),
             }),
         }
     }
@@ -117,13 +118,12 @@ impl Calls {
 
     /// Counts a call that a client of `version` has started. Calls of unknown methods are not counted and give `None`.
     pub fn start(&self, path: &str, version: Option<&str>) -> Option<Call> {
-        let method = Arc::clone(self.series.methods.get(path)?);
+        let method = Arc::clone(self.series.methods.get(&(path.len(), path))?);
         method.started.increment(1);
         self.series
             .count_version(version.unwrap_or(UNKNOWN_VERSION), method.is_unary);
         Some(Call {
             method,
-            series: Arc::clone(&self.series),
             started: Instant::now(),
             is_finished: false,
         })
@@ -190,6 +190,8 @@ impl Method {
             started: counter("grpc_server_started_total"),
             received: counter("grpc_server_msg_received_total"),
             sent: counter("grpc_server_msg_sent_total"),
+            received_bytes: metrics::counter!("etcd_network_client_grpc_received_bytes_total"),
+            sent_bytes: metrics::counter!("etcd_network_client_grpc_sent_bytes_total"),
             handled: CODES.map(|code| {
                 let handled = metrics::counter!(
                     "grpc_server_handled_total",
@@ -217,7 +219,6 @@ impl Method {
 #[derive(Debug)]
 pub struct Call {
     method: Arc<Method>,
-    series: Arc<Series>,
     started: Instant,
     is_finished: bool,
 }
@@ -241,14 +242,13 @@ impl Call {
     pub fn received(&self) -> Received {
         Received {
             method: Arc::clone(&self.method),
-            series: Arc::clone(&self.series),
         }
     }
 
     /// Counts messages sent, and their bytes.
     pub fn sent(&self, messages: u64, bytes: u64) {
         self.method.sent.increment(messages);
-        self.series.sent_bytes.increment(bytes);
+        self.method.sent_bytes.increment(bytes);
     }
 
     /// Returns the elapsed time of a unary call, or `None` for a stream, whose duration is up to the client.
@@ -272,14 +272,13 @@ impl Drop for Call {
 #[derive(Debug)]
 pub struct Received {
     method: Arc<Method>,
-    series: Arc<Series>,
 }
 
 impl Received {
     /// Counts messages received, and their bytes.
     pub fn add(&self, messages: u64, bytes: u64) {
         self.method.received.increment(messages);
-        self.series.received_bytes.increment(bytes);
+        self.method.received_bytes.increment(bytes);
     }
 }
 
