@@ -26,10 +26,14 @@ impl Core {
 
     /// Whether [`propose`](Self::propose) refuses `op`, because it may grant a delayed hold.
     pub fn delays_write(&self, op: &Op) -> bool {
-        // The commonest write needs no lookup.
-        !matches!(op, Op::Put(put) if put.lease == 0)
-            && self.delays_holds()
-            && recovery::delays_write(op, &|range| self.exists(range))
+        // The commonest writes grant nothing, and need no lookup.
+        let may_grant = match op {
+            Op::Put(put) => put.lease != 0,
+            Op::QueueStep(step) => !step.claims.is_empty(),
+            Op::ReleaseHold(_) => false,
+            _ => true,
+        };
+        may_grant && self.delays_holds() && recovery::delays_write(op, &|range| self.exists(range))
     }
 
     /// Returns once `is_delayed` is false. Checks again after each applied entry.
