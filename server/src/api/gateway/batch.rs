@@ -26,6 +26,8 @@ const CALLS_MAX: usize = 256;
 /// Maximum number of calls on the core thread. A larger batch has enough calls to share the cost of
 /// a handoff.
 const BRIEF_CALLS_MAX: usize = 16;
+/// Typical size of a call's result.
+const RESULT_BYTES: usize = 64;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -81,17 +83,45 @@ pub(super) async fn serve(
                 .direct
                 .call(direct, context, metadata, message)
                 .await?;
-            rpc.format(&response)
+            Ok::<_, Status>(response)
         };
-        let text = super::text(response.await, true);
-        warnings.add_to_object(text)
+        let response = response.await;
+        (response, warnings)
     });
     let mut results = pausable(gateway.direct.core.sharing_entries(join_all(calls))).await;
     if is_reversed {
         results.reverse();
     }
-    let text = [&b"{\"results\":["[..], &results.join(&b','), b"]}"].concat();
+    let mut text = Vec::with_capacity((results.len() + 1) * RESULT_BYTES);
+    text.extend_from_slice(b"{\"results\":[");
+    for (index, (response, warnings)) in results.into_iter().enumerate() {
+        text.extend((index > 0).then_some(b','));
+        write_result(rpc, response, &warnings, &mut text);
+    }
+    text.extend_from_slice(b"]}");
     Ok(build_response(StatusCode::OK, "application/json", text))
+}
+
+/// Appends the result of one call. A regular response without warnings needs no buffer of its own.
+fn write_result(
+    rpc: &Rpc,
+    response: Result<Vec<u8>, Status>,
+    warnings: &Warnings,
+    out: &mut Vec<u8>,
+) {
+    if let Ok(message) = &response
+        && warnings.0.is_empty()
+    {
+        let start = out.len();
+        out.extend_from_slice(b"{\"result\":");
+        if rpc.response_schema().write_json(message, out).is_some() {
+            out.push(b'}');
+            return;
+        }
+        out.truncate(start);
+    }
+    let text = super::text(response.and_then(|message| rpc.format(&message)), true);
+    out.extend_from_slice(&warnings.add_to_object(text));
 }
 
 fn parse(text: &[u8]) -> Result<Vec<Call<'_>>, Status> {

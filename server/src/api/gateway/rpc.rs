@@ -52,12 +52,14 @@ impl Rpc {
         }
     }
 
+    pub(super) fn response_schema(&self) -> &Schema {
+        self.response
+            .get_or_init(|| Schema::of(&self.descriptor.output()))
+    }
+
     /// Converts a response from protobuf to JSON.
     pub(super) fn format(&self, message: &[u8]) -> Result<Bytes, Status> {
-        let schema = self
-            .response
-            .get_or_init(|| Schema::of(&self.descriptor.output()));
-        if let Some(text) = schema.to_json(message) {
+        if let Some(text) = self.response_schema().to_json(message) {
             return Ok(text.into());
         }
         let internal = |error: &dyn std::fmt::Display| Status::internal(error.to_string());

@@ -61,7 +61,8 @@ impl Schema {
         self.write_json(message, &mut out).map(|()| out)
     }
 
-    fn write_json(&self, mut message: &[u8], out: &mut Vec<u8>) -> Option<()> {
+    /// Like [`to_json`](Self::to_json), but appends to `out`, even if it fails.
+    pub(super) fn write_json(&self, mut message: &[u8], out: &mut Vec<u8>) -> Option<()> {
         out.push(b'{');
         let mut previous = 0;
         while !message.is_empty() {
@@ -69,7 +70,9 @@ impl Schema {
             let field = self.0.iter().find(|it| it.number == number && !it.is_map)?;
             if number > previous {
                 out.extend((previous > 0).then_some(b','));
-                write!(out, "\"{}\":", field.name).ok()?;
+                out.push(b'"');
+                out.extend_from_slice(field.name.as_bytes());
+                out.extend_from_slice(b"\":");
                 out.extend(field.is_list.then_some(b'['));
             } else if number == previous && field.is_list {
                 // Reopens the list.
@@ -116,7 +119,7 @@ impl Field {
             Kind::Uint64 => write!(out, "\"{number}\"").ok(),
             Kind::Int64 => write!(out, "\"{}\"", number as i64).ok(),
             Kind::Enum(kind) => write!(out, "\"{}\"", kind.get_value(number as i32)?.name()).ok(),
-            Kind::Bytes => write!(out, "\"{}\"", STANDARD.encode(content()?)).ok(),
+            Kind::Bytes => write_base64(content()?, out),
             Kind::String => serde_json::to_writer(out, str::from_utf8(content()?).ok()?).ok(),
             Kind::Message(_) => self.nested.write_json(content()?, out),
             _ => None,
@@ -137,6 +140,28 @@ impl Field {
             out.extend_from_slice(bytes);
         }
     }
+
+    /// Like [`put_bytes`](Self::put_bytes), but decodes straight into `out`.
+    fn put_base64(&self, text: &str, out: &mut Vec<u8>) -> Option<()> {
+        if !text.is_empty() || !self.omits_default {
+            let length = text.trim_end_matches('=').len() * 3 / 4;
+            encode_key(self.number, WireType::LengthDelimited, out);
+            encode_varint(length as u64, out);
+            let end = out.len() + length;
+            STANDARD.decode_vec(text, out).ok()?;
+            return (out.len() == end).then_some(());
+        }
+        Some(())
+    }
+}
+
+fn write_base64(bytes: &[u8], out: &mut Vec<u8>) -> Option<()> {
+    let start = out.len() + 1;
+    let end = start + base64::encoded_len(bytes.len(), true)?;
+    // The first and the last of these quotes remain.
+    out.resize(end + 1, b'"');
+    STANDARD.encode_slice(bytes, &mut out[start..end]).ok()?;
+    Some(())
 }
 
 fn irregular<E: Error>() -> E {
@@ -241,7 +266,7 @@ impl<'de> Visitor<'de> for Value<'_> {
         let field = self.field;
         match &field.kind {
             Kind::String => field.put_bytes(text.as_bytes(), self.out),
-            Kind::Bytes => field.put_bytes(&STANDARD.decode(text).map_err(E::custom)?, self.out),
+            Kind::Bytes => return field.put_base64(text, self.out).ok_or_else(irregular),
             Kind::Enum(kind) => {
                 return self.number(kind.get_value_by_name(text).map(|it| it.number() as u64));
             }

@@ -14,9 +14,9 @@ use crate::api::grpc::kv::respond_to_read;
 pub(super) async fn push(
     coordinator: &Coordinator,
     caller: &Caller,
-    request: pb::PushJobRequest,
+    mut request: pb::PushJobRequest,
 ) -> Result<pb::PushJobResponse, RpcError> {
-    let queue = Queue::new(request.queue.clone())?;
+    let queue = Queue::new(std::mem::take(&mut request.queue))?;
     queue.push_one(coordinator, caller, request).await
 }
 
