@@ -80,6 +80,15 @@ impl From<Bytes> for IndexKey {
     }
 }
 
+/// The fields of a [`StoredAnswer`] that identify its request. Decoding them skips the response.
+#[derive(Message)]
+struct StoredRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    retry_id: Bytes,
+    #[prost(fixed32, tag = "2")]
+    asked: u32,
+}
+
 /// A request that carries a retry ID.
 pub(crate) struct RetryableRequest {
     retry_id: Bytes,
@@ -98,11 +107,13 @@ impl RetryableRequest {
     pub fn of(command: &Command) -> Option<Self> {
         let caller = command.caller.as_ref()?;
         Self::by(caller, DedupRules::of(command), || {
-            let checksum = Command {
-                op: command.op.clone(),
-                ..Command::default()
-            };
-            crc32c::crc32c(&checksum.encode_to_vec())
+            // The encoding of a command that has only this operation.
+            let mut encoded = Vec::new();
+            if let Some(op) = &command.op {
+                encoded.reserve_exact(op.encoded_len());
+                op.encode(&mut encoded);
+            }
+            crc32c::crc32c(&encoded)
         })
     }
 
@@ -297,7 +308,7 @@ impl DedupTable {
             && let Some(stored) = self.kept.pop_front()
         {
             self.bytes -= stored.len();
-            if let Ok(entry) = StoredAnswer::decode(stored) {
+            if let Ok(entry) = StoredRequest::decode(stored) {
                 fingerprints.push(fingerprint(&entry.retry_id, entry.asked));
                 self.numbers.remove(&IndexKey::from(entry.retry_id));
             }
