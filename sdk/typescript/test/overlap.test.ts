@@ -67,18 +67,27 @@ test("a worker that stops returns the jobs of an overlapping claim", async (t) =
 });
 
 test("the jobs of an overlapping claim do not start in a lost session", async (t) => {
-  let exchanges = 0;
+  const header = "grpc-metadata-baton-request-id";
+  const response = Promise.withResolvers<{ jobs?: { id: string }[] }>();
+  let requestId: string | undefined;
   const proxy = await mock(t, (call) => {
-    if (!isExchange(call) || exchanges++ > 0) return call.forward();
-    const headers = { "Grpc-Metadata-Baton-Request-Id": String(call.headers["grpc-metadata-baton-request-id"]) };
-    void post(call.path, call.body, undefined, headers).then((body) => expireSession(client).then(() => call.reply(200, body)));
+    if (isExchange(call) && requestId === undefined) {
+      requestId = String(call.headers[header]);
+      const claim = post(call.path, call.body, undefined, { [header]: requestId });
+      response.resolve(claim.then(() => expireSession(client)).then(() => claim));
+    }
+    // A hedge of the claim must not get the jobs while the session is live either.
+    if (!isExchange(call) || call.headers[header] !== requestId) return call.forward();
+    void response.promise.then((body) => call.reply(200, body));
   });
   const client = await connect(t, { endpoints: proxy.endpoint });
-  const [queue, attempts] = [await fill(client.queue(unique()), 100), [] as number[]];
+  const [queue, started] = [await fill(client.queue(unique()), 100), [] as Job<number>[]];
   await queue.setPolicy({ backoff: 1 });
-  queue.work((job) => job.payload === 99 && attempts.push(job.attempt), OPTIONS);
-  await until(() => attempts.length > 0);
-  assert.deepEqual(attempts, [2]);
+  queue.work((job) => started.push(job), OPTIONS);
+  // A stalled worker returns a part of its first batch, which the claim can then get.
+  const claimed = (await response.promise).jobs?.[0]?.id;
+  await until(() => started.some(({ id }) => id === claimed));
+  assert.equal(started.find(({ id }) => id === claimed)?.attempt, 2);
 });
 
 test("a suspect from an overlapping claim runs alone", async (t) => {
