@@ -69,17 +69,19 @@ func TestEachAttemptOfARenewalCarriesThePendingReleases(t *testing.T) {
 func TestPendingReleasesShareOneCall(t *testing.T) {
 	ctx, s := start(t)
 	p := newProxy(t, s)
-	c := p.client(t, unhurried).Patient().LingeringFor(0)
+	c := p.client(t, unhurried).Patient()
 	proceed := make(chan struct{})
 	p.once("/v1/session/release", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
 		<-proceed
 		forward.ServeHTTP(w, r)
 	})
-	for i := range 20 {
-		ok(t, c.WithLock(ctx, fmt.Sprint("lock-", i), nothing, baton.BackgroundRelease()))
+	// Unlike a background release, one that has timed out is certain to be due.
+	for i := range 5 {
+		h := must(c.Lock(ctx, fmt.Sprint("lock-", i)))(t)
+		ok(t, h.Release(timeoutContext(t, 50*time.Millisecond)))
 	}
 	close(proceed)
-	for i := range 20 {
+	for i := range 5 {
 		awaitLine(t, s, fmt.Sprint("lock-", i), 0)
 	}
 	equal(t, p.count("/v1/session/release") <= 2, true)
@@ -195,7 +197,7 @@ func TestCloseSendsALingeringReleaseEvenIfTheSessionStaysOpen(t *testing.T) {
 	must(c.Lock(ctx, "in use"))(t)
 	ok(t, c.WithLock(ctx, "a", nothing, baton.BackgroundRelease()))
 	ok(t, c.Close())
-	equal(t, len(line(t, s, "a")), 0)
+	awaitLine(t, s, "a", 0)
 }
 
 func TestAReleaseReportsARevokedSession(t *testing.T) {

@@ -238,7 +238,7 @@ def test_end_of_the_event_loop_sends_a_lingering_release(baton_server, name):
         async with baton.aio.Client(endpoint, ttl=3600).lock(name, background_release=True):
             pass
 
-    releases._LINGER = 3600
+    releases._LINGER, releases.ALLOWANCE = 3600, 10
     asyncio.run(main())
     os._exit(0)
     """
