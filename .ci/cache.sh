@@ -37,7 +37,7 @@ inputs() {
     packages) code_and_pages docs/{install,from-etcd,kubernetes,languages/python}.md 'sdk/*README.md' && return ;;
     slow_tests) without docs '*.md' packaging/pgo && return ;;
     tutorial) code_and_pages docs/{tutorial,database}.md && return ;;
-    manual_examples | site | release_files) set -- . ':!.ci' ':!.github' ;;
+    site | release_files) set -- . ':!.ci' ':!.github' ;;
     *) set -- . ;;
     esac
     printf '%s\n' "$@"
