@@ -145,7 +145,7 @@ test("Back and Forward keep a user's URLs, also after a reload", async () => {
 })
 
 test("after a sign-out, Back shows no URL of the previous user", async t => {
-    const ui = await Ui.open(t, browser, cluster, "lock/payroll")
+    const ui = await Ui.open(t, browser, cluster, "lock/merger")
     await ui.signIn("root")
     await ui.shows("The lock is free")
     // The entries before this one belong to another document.
