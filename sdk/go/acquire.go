@@ -235,11 +235,11 @@ func (a *acquisition) session(ctx context.Context, limit time.Time) (*session, e
 
 // attempt acquires with one hold ID.
 func (a *acquisition) attempt(s *session, sending, waiting, scope context.Context) (*Hold, error) {
-	h, parent := s.newHold(scope, a.enclosing, a.kind, a.name)
+	h, parent := s.newHold(scope, a.enclosing, a.kind, a.name, a.names()...)
 	if h == nil {
 		return nil, errRejoin
 	}
-	h.c, h.names, h.value, h.releasesInBackground = a.c, a.names(), a.value(), a.releasesInBackground
+	h.c, h.value, h.releasesInBackground = a.c, a.value(), a.releasesInBackground
 	body := object{"session": s.id, "id": h.id, "parent": parent, "no_wait": a.isTry()}
 	maps.Copy(body, a.fields)
 	req := request{path: "/v1/session/acquire", body: body, mayBlock: a.fields["priority"] != nil}

@@ -3,7 +3,7 @@ package baton
 import (
 	"context"
 	"errors"
-	"slices"
+	"maps"
 	"time"
 )
 
@@ -85,7 +85,7 @@ func (s *session) abandon(inUse map[*ownership]bool) error {
 			h.beginReleaseLocked()
 		}
 	}
-	pending := slices.Clone(s.pending)
+	pending := maps.Clone(s.pending.all)
 	s.endLocked(closedLoss())
 	s.unlock()
 	for o := range inUse {

@@ -30,7 +30,7 @@ func (c *Client) PendingReleases() int {
 	s, _ := c.sessionOrOpening()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.pending)
+	return len(s.pending.all)
 }
 
 // SkipFloorCheck makes a new client act as if it had already reached the cluster.

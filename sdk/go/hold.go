@@ -64,9 +64,8 @@ type holdState struct {
 	givenUp bool
 	// released is nil until the release is pending, and is closed once the cluster has confirmed it.
 	released chan struct{}
-	// linger is set until a background release is due, and isTaken once an acquisition carries it.
-	linger  *time.Timer
-	isTaken bool
+	// linger is set until a background release is due.
+	linger *time.Timer
 	// lostBefore is the loss that the confirmation has reported.
 	lostBefore *wireLoss
 	// awaited is set while a caller waits for the confirmation.

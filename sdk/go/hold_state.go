@@ -54,7 +54,7 @@ type suspension struct {
 
 // newHold registers a hold under the next ID, and returns the ID of the session's innermost
 // enclosing hold. It returns nil if the session has ended.
-func (s *session) newHold(ctx context.Context, enclosing enclosure, kind, name string) (h *Hold, parent uint64) {
+func (s *session) newHold(ctx context.Context, enclosing enclosure, kind, name string, names ...string) (h *Hold, parent uint64) {
 	h = &Hold{holdState: &holdState{kind: kind, name: name, changed: make(chan struct{}, 1), releaseRequested: make(chan struct{})}}
 	s.lock()
 	defer s.unlock()
@@ -69,7 +69,7 @@ func (s *session) newHold(ctx context.Context, enclosing enclosure, kind, name s
 	}
 	s.lastID++
 	s.users++
-	h.id, h.hold = s.lastID, h
+	h.id, h.hold, h.names = s.lastID, h, names
 	h.initLocked(ctx, s, enclosing)
 	s.holds[h.id] = h
 	return h, parent

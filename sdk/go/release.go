@@ -27,7 +27,7 @@ func BackgroundRelease() AcquireOption { return func(a *acquisition) { a.release
 func (h *Hold) beginReleaseLocked() {
 	if h.released == nil {
 		h.released = make(chan struct{})
-		h.s.pending = append(h.s.pending, h)
+		h.s.pending.add(h)
 		if h.linger == nil {
 			notify(h.s.releaseDue)
 		}
@@ -45,9 +45,9 @@ func (h *Hold) endLinger(hasEnded bool) {
 	h.linger.Stop()
 	h.linger = nil
 	if hasEnded {
-		h.s.pending = slices.DeleteFunc(h.s.pending, func(other *Hold) bool { return other.holdState == h.holdState })
-		close(h.released)
+		h.s.pending.end(h)
 	} else {
+		h.s.pending.makeDue(h)
 		notify(h.s.releaseDue)
 	}
 }
@@ -81,7 +81,7 @@ func (h *Hold) release(timeout time.Duration) error {
 		return loss
 	case h.lostBefore != nil:
 		loss = h.lostBefore.toError()
-	case detailsOf(end).Code == LossSessionExpired && !errors.Is(end, ErrClosed) && slices.Contains(h.s.pending, h):
+	case detailsOf(end).Code == LossSessionExpired && !errors.Is(end, ErrClosed) && h.s.pending.all[h.id] != nil:
 		// The session was revoked before its deadline, possibly during the work.
 		loss = end
 	default:
@@ -94,10 +94,8 @@ func (h *Hold) release(timeout time.Duration) error {
 
 // dueLocked returns the IDs of the oldest releases that are due, and whether a caller waits for any.
 func (s *session) dueLocked() (ids []uint64, awaited bool) {
-	for _, h := range s.pending {
-		if h.linger == nil && len(ids) < releasesMax {
-			ids, awaited = append(ids, h.id), awaited || h.awaited
-		}
+	for _, h := range s.pending.due[:min(len(s.pending.due), releasesMax)] {
+		ids, awaited = append(ids, h.id), awaited || h.awaited
 	}
 	return ids, awaited
 }
@@ -139,21 +137,21 @@ func (s *session) confirmReleases(released []releasedHold) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	before := len(s.pending)
-	s.pending = slices.DeleteFunc(s.pending, func(h *Hold) (ended bool) {
+	before := len(s.pending.due)
+	s.pending.due = slices.DeleteFunc(s.pending.due, func(h *Hold) (ended bool) {
 		if h.lostBefore, ended = losses[h.id]; ended {
-			close(h.released)
+			s.pending.end(h)
 		}
 		return ended
 	})
-	if len(s.pending) == before {
+	if len(s.pending.due) == before {
 		return errors.New("the response lists no released hold")
 	}
 	notify(s.releaseDue)
 	return nil
 }
 
-// releasesFor returns the releases field of an Acquire call: the client's oldest pending releases
+// releasesFor returns the releases field of an Acquire call: the client's pending releases
 // that share one of the names, and with mayWait those that linger. The server commits a release
 // before a try, which an unrelated one would therefore delay.
 //
@@ -167,17 +165,13 @@ func (c *Client) releasesFor(names []string, mayWait bool) (releases []object, t
 		if s.lease.Err() != nil {
 			continue
 		}
-		var ids []uint64
 		s.mu.Lock()
-		for _, h := range s.pending {
-			isFree := h.linger != nil && !h.isTaken
-			isInTheWay := slices.ContainsFunc(names, func(name string) bool { return slices.Contains(h.names, name) })
-			if room == 0 || !isInTheWay && !(isFree && mayWait) {
-				continue
-			}
-			ids, room = append(ids, h.id), room-1
-			if isFree {
-				h.isTaken, taken = true, append(taken, h)
+		ids := s.pending.carried(names, mayWait)
+		ids = ids[:min(len(ids), room)]
+		room -= len(ids)
+		for _, id := range ids {
+			if h := s.pending.all[id]; s.pending.take(h) {
+				taken = append(taken, h)
 				h.linger.Reset(carriedLingers * c.linger)
 			}
 		}

@@ -68,9 +68,8 @@ type session struct {
 	// strays lists the claims that the server has reported and no worker has registered yet.
 	strays []claimID
 	// users counts the holds and claims that the application has not finished with.
-	users int
-	// pending has the holds whose release the cluster has not confirmed, oldest first.
-	pending []*Hold
+	users   int
+	pending pendingReleases
 }
 
 // renewal is the message RenewSessionResponse.
@@ -233,7 +232,7 @@ func (s *session) endLocked(loss *Error) {
 	s.cancel(loss)
 	s.reportLocked()
 	// Anything but a claim has to expire once its loss is signalled.
-	if loss.Code == LossRenewalFailed && s.users == len(s.claims) && len(s.pending) == 0 && s.cleanups.Load() == 0 {
+	if loss.Code == LossRenewalFailed && s.users == len(s.claims) && len(s.pending.all) == 0 && s.cleanups.Load() == 0 {
 		s.background.start(s.renewForHandlers)
 	}
 	for _, h := range s.holds {

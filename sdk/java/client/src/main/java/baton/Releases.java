@@ -1,17 +1,17 @@
 package baton;
 
 import java.lang.System.Logger.Level;
-import java.util.ArrayList;
-import java.util.Collections;
 import java.util.HashMap;
-import java.util.LinkedHashMap;
+import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.Consumer;
+import java.util.stream.Stream;
 
 /** The pending releases of a session, which one call at a time sends. */
 final class Releases {
@@ -24,16 +24,20 @@ final class Releases {
 
     private final Context context;
     private final Session session;
-    /** By ID, oldest first. Call no method of a hold under this object's monitor, which holds take under theirs. */
-    private final Map<Long, HoldState> pending = new LinkedHashMap<>();
-    /** The pending releases that are not due yet, by ID. */
-    private final Map<Long, Linger> lingering = new HashMap<>();
+    /** By ID. Call no method of a hold under this monitor, which holds take under theirs. */
+    private final Map<Long, HoldState> pending = new HashMap<>();
+    /** The pending IDs in each wait queue, so that an acquisition scans no unrelated ones. */
+    private final Map<String, Set<Long>> byName = new HashMap<>();
+    /** The IDs that do not linger, oldest first. */
+    private final Set<Long> due = new LinkedHashSet<>();
+    /** The timers of the pending releases that are not due yet, by ID. */
+    private final Map<Long, Future<?>> lingering = new HashMap<>();
+    /** The lingering IDs that no acquisition carries. */
+    private final Set<Long> untaken = new LinkedHashSet<>();
 
     private final AtomicBoolean sending = new AtomicBoolean();
     /** Number of threads that wait for a release. */
     private final AtomicInteger callers = new AtomicInteger();
-
-    private record Linger(Future<?> timer, boolean isTaken) {}
 
     Releases(Context context, Session session) {
         this.context = context;
@@ -43,17 +47,20 @@ final class Releases {
     /** Adds a hold, which may linger for the next acquisition. Follow it with {@link #start} or {@link #await}. */
     synchronized void add(long id, HoldState hold, boolean lingers) {
         if (lingers) {
-            linger(id, false);
+            linger(id, context.linger);
         }
         pending.put(id, hold);
+        for (String name : hold.names) {
+            byName.computeIfAbsent(name, _ -> new LinkedHashSet<>()).add(id);
+        }
+        (lingers ? untaken : due).add(id);
     }
 
-    private void linger(long id, boolean isTaken) {
-        long delay = isTaken ? CARRIED_LINGERS * context.linger : context.linger;
+    private void linger(long id, long delay) {
         Future<?> timer = context.threads.schedule(delay, () -> endLinger(id, false));
-        Linger earlier = lingering.put(id, new Linger(timer, isTaken));
+        Future<?> earlier = lingering.put(id, timer);
         if (earlier != null) {
-            earlier.timer.cancel(false);
+            earlier.cancel(false);
         }
     }
 
@@ -61,10 +68,13 @@ final class Releases {
     private void endLinger(long id, boolean hasEnded) {
         HoldState ended = null;
         synchronized (this) {
-            Linger linger = lingering.remove(id);
-            if (linger != null) {
-                linger.timer.cancel(false);
-                ended = hasEnded ? pending.remove(id) : null;
+            Future<?> timer = lingering.get(id);
+            if (timer != null) {
+                due.add(id);
+                timer.cancel(false);
+                lingering.remove(id);
+                untaken.remove(id);
+                ended = hasEnded ? remove(id) : null;
             }
         }
         if (ended != null) {
@@ -76,40 +86,46 @@ final class Releases {
 
     /** Returns the oldest IDs that are due. */
     synchronized List<Long> ids() {
-        return pending.keySet().stream()
-                .filter(id -> !lingering.containsKey(id))
-                .limit(IDS_MAX)
-                .toList();
+        return due.stream().limit(IDS_MAX).toList();
     }
 
     /**
-     * Returns the oldest IDs whose holds have one of the names, and with {@code mayWait} those that linger. The server
-     * commits a release before a try, which an unrelated one would therefore delay.
+     * Returns the IDs whose holds have one of the names, and with {@code mayWait} those that
+     * linger. The server commits a release before a try, which an unrelated one would delay.
      *
      * @param taken receives the lingering releases that no other call has; pass each whether its hold has ended
      */
     synchronized List<Long> idsFor(List<String> names, boolean mayWait, int limit, List<Consumer<Boolean>> taken) {
-        List<Long> ids = new ArrayList<>();
-        pending.forEach((id, hold) -> {
-            Linger linger = lingering.get(id);
-            boolean isFree = linger != null && !linger.isTaken;
-            if (ids.size() < limit && (isFree && mayWait || !Collections.disjoint(hold.names, names))) {
-                ids.add(id);
-                if (isFree) {
-                    linger(id, true);
-                    taken.add(hasEnded -> endLinger(id, hasEnded));
-                }
+        if (pending.isEmpty()) {
+            return List.of();
+        }
+        Stream<Long> related = names.stream().flatMap(name -> byName.getOrDefault(name, Set.of()).stream());
+        List<Long> ids = Stream.concat(related, mayWait ? untaken.stream() : Stream.empty())
+                .distinct()
+                .limit(limit)
+                .toList();
+        for (long id : ids) {
+            if (untaken.remove(id)) {
+                linger(id, CARRIED_LINGERS * context.linger);
+                taken.add(hasEnded -> endLinger(id, hasEnded));
             }
-        });
+        }
         return ids;
     }
 
     private synchronized boolean hasDue() {
-        return pending.size() > lingering.size();
+        return !due.isEmpty();
     }
 
+    /** Drops a release that is due, and returns its hold. Returns null for any other ID. */
     private synchronized HoldState remove(long id) {
-        return pending.remove(id);
+        HoldState hold = due.remove(id) ? pending.remove(id) : null;
+        if (hold != null) {
+            for (String name : hold.names) {
+                byName.computeIfPresent(name, (_, ids) -> ids.remove(id) && ids.isEmpty() ? null : ids);
+            }
+        }
+        return hold;
     }
 
     /** Waits for a release, until the deadline or while the session is live. An interrupt stays set. */
@@ -170,7 +186,9 @@ final class Releases {
     /** Makes the last calls of a closing client. */
     void flush(long until) {
         synchronized (this) {
+            due.addAll(lingering.keySet());
             lingering.clear();
+            untaken.clear();
         }
         String failure = null;
         while (failure == null && hasDue()) {

@@ -71,6 +71,17 @@ class ReleaseTest {
     }
 
     @Test
+    void anAcquisitionDoesNotScanTheUnrelatedReleases() throws Exception {
+        cluster.respond("session/release", SILENCE);
+        Hold hold = client.lock("a").acquire();
+        hold.state.release(0);
+        // Only a scan would find this name.
+        hold.state.names.add("b");
+        client.lock("b").tryAcquire();
+        assertEquals("[]", carriedByTheLastAcquisition());
+    }
+
+    @Test
     void aCampaignWithAPriorityCarriesThePendingRelease() throws Exception {
         Acquirable candidacy = client.election("e").priority(1).campaign("");
         leavePending(candidacy);
