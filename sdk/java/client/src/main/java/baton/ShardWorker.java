@@ -10,6 +10,7 @@ import java.util.Set;
 import java.util.UUID;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.ExecutorService;
 import java.util.concurrent.atomic.AtomicReference;
 
 /**
@@ -182,11 +183,15 @@ public final class ShardWorker implements AutoCloseable {
     }
 
     private void follow(HoldState member, ShardSync sync) {
+        // Starting a thread waits for the scheduler. On a busy host, thousands of starts would
+        // delay the next sync until all ownerships had expired.
+        ExecutorService starter = context.threads.pool("shard-start", 1);
         try {
-            sync.run(shard -> start(sync, shard));
+            sync.run(shard -> starter.execute(() -> start(member, sync, shard)));
         } catch (RuntimeException | Error e) {
-            failOrRetry(e);
-            member.lose(REJOINING);
+            rejoinAfter(e, member);
+        } finally {
+            starter.shutdown();
         }
         Threads.uninterruptibly(() -> {
             sync.awaitReleases();
@@ -194,7 +199,12 @@ public final class ShardWorker implements AutoCloseable {
         });
     }
 
-    private void start(ShardSync sync, Shard shard) {
+    private void rejoinAfter(Throwable error, HoldState member) {
+        failOrRetry(error);
+        member.lose(REJOINING);
+    }
+
+    private void start(HoldState member, ShardSync sync, Shard shard) {
         Runnable own = () -> {
             String error = "";
             try {
@@ -204,7 +214,15 @@ public final class ShardWorker implements AutoCloseable {
                 sync.finish(shard, error.isEmpty() ? shard.fault.getNow("") : error);
             }
         };
-        context.threads.create("shard", own).start();
+        try {
+            context.threads.create("shard", own).start();
+        } catch (RuntimeException | Error e) {
+            try {
+                rejoinAfter(e, member);
+            } finally {
+                sync.finish(shard, "");
+            }
+        }
     }
 
     /** Works on a shard until it should be released. Returns the error to report, or "". */
