@@ -8,7 +8,7 @@ import random
 import sys
 import time
 import weakref
-from collections import deque
+from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any
 
@@ -199,7 +199,8 @@ class Slots:
 
     def __init__(self, count: float) -> None:
         self._free = count
-        self._waiters: deque[Signal] = deque()
+        # Not a deque, in which each cancelled waiter would have to be searched for.
+        self._waiters: OrderedDict[Signal, None] = OrderedDict()
 
     async def acquire(self, deadline: float | Callable[[], float], *until: Signal) -> bool:
         """Takes a slot, or returns False at the deadline or a signal. A function can postpone the deadline."""
@@ -207,7 +208,7 @@ class Slots:
             self._free -= 1
             return True
         turn = Signal()
-        self._waiters.append(turn)
+        self._waiters[turn] = None
         due = deadline if callable(deadline) else lambda: deadline
         try:
             while not await wait_any(due(), turn, *until) and now() < due():
@@ -218,11 +219,11 @@ class Slots:
             raise
         finally:
             if not turn.is_set():
-                self._waiters.remove(turn)
+                del self._waiters[turn]
         return turn.is_set()
 
     def release(self) -> None:
         if self._waiters:
-            self._waiters.popleft()._set()
+            self._waiters.popitem(last=False)[0]._set()
         else:
             self._free += 1
