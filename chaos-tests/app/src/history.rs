@@ -84,6 +84,8 @@ pub struct Resource {
     pub is_suspended: bool,
     /// Whether the resource has had a waiter, or has passed from one replica to another.
     pub is_contended: bool,
+    /// Time at which the result was stored, if the resource is a run-once task.
+    pub completed: Option<Nanos>,
     /// The positions that were found in its group. Only one resource of a group has them.
     pub positions: Vec<Position>,
     /// The group's other positions, which may never come again.

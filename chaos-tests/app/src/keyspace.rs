@@ -7,7 +7,7 @@ use baton_recipes_core::job_queue::{self, Dir};
 use baton_recipes_core::wait_queue::keys::{self, SEMAPHORES};
 use baton_recipes_core::wait_queue::status::Status;
 use baton_recipes_core::wait_queue::{Position, semaphore};
-use baton_recipes_core::{RESERVED, shards};
+use baton_recipes_core::{RESERVED, run_once, shards};
 
 use crate::history::{History, Hold, Job, JobState, Kind, Nanos, Request, Resource};
 
@@ -32,6 +32,15 @@ fn is_deleted(pair: &KeyValue) -> bool {
     pair.create_revision == 0
 }
 
+/// Returns the lock of the run-once task whose result a key holds.
+fn completed_task(pair: &KeyValue) -> Option<String> {
+    let rest = str::from_utf8(&pair.key)
+        .ok()?
+        .strip_prefix(run_once::PREFIX)?;
+    let (task, _) = rest.split_once('/')?;
+    (pair.key == run_once::result_key(task) && !is_deleted(pair)).then(|| run_once::lock(task))
+}
+
 impl Keyspace {
     /// Applies the events of whole revisions, at the history's current time.
     pub fn apply(&mut self, events: &[Event], history: &mut History) {
@@ -48,6 +57,9 @@ impl Keyspace {
                     self.apply_to_queue(&String::from_utf8_lossy(queue), dir, pair, history);
                 } else if let Some((group, key)) = shards::parse(&pair.key) {
                     self.apply_to_shards(group, key, pair, history);
+                } else if let Some(lock) = completed_task(pair) {
+                    let task = self.resource(Kind::Lock, &lock, history);
+                    history.resources[task].completed = Some(history.now);
                 } else if let Some(resource) = self.apply_to_wait_queue(pair, history) {
                     changed.insert(resource);
                 } else if !pair.key.starts_with(RESERVED.as_bytes()) {

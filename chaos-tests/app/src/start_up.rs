@@ -118,11 +118,10 @@ fn is_waiting(history: &History, options: &Options) -> bool {
     let since = last_kill.or(history.first_acquisition()).unwrap_or(0);
     // After some kills, the next attempt has to wait for a restart.
     let timeout = last_kill.map_or(IDLE_MAX, |_| options.timeout * SECOND);
-    let tasks = history.resources.iter().filter(|it| it.is_run_once());
-    let mut attempts = tasks.filter_map(|it| history.holds_of(it).next_back());
+    let mut tasks = history.resources.iter().filter(|it| it.is_run_once());
     history.now < since + history.ttl * SECOND + timeout
         && (history.open.iter().any(|it| history.holds[*it].is_hit)
-            || attempts.any(|it| it.normal_duration().is_none()))
+            || tasks.any(|it| it.completed.is_none()))
 }
 
 /// Returns the hold under which a message can change data. A task takes precedence over a lock.

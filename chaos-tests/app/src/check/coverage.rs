@@ -64,7 +64,15 @@ fn positions<'a>(
     let tested: BTreeSet<&Position> = hits.flat_map(|it| &it.position).collect();
     // A successor would finish the work of the start-up, so a pause there could not be repeated.
     let applies = |it: &&Position| kind == FaultKind::Kill || it.stream.to != Destination::StartUp;
-    let known = group.iter().flat_map(|it| &it.positions).filter(applies);
+    // A rare position has come again if a fault has hit it.
+    let has_recurred =
+        |rare: &&Position| hits_on(history, name).any(|it| it.position.as_ref() == Some(*rare));
+    let recurred = group
+        .iter()
+        .flat_map(|it| &it.rare_positions)
+        .filter(has_recurred);
+    let found = group.iter().flat_map(|it| &it.positions);
+    let known = found.chain(recurred).filter(applies);
     let untested = known.filter(|it| !tested.contains(it)).collect();
     [tested, untested]
 }
@@ -177,10 +185,9 @@ pub fn gaps(history: &History, plan: &Plan) -> Vec<String> {
 pub fn task_gap(history: &History) -> Option<String> {
     let end = history.start_up_end?;
     let has_escaped = |task: &&Resource| {
-        let mut attempts = history.holds_of(task);
         task.is_run_once()
-            && attempts.clone().any(|it| it.replica.is_some())
-            && !attempts.any(|it| it.normal_duration().is_some() && it.until <= Some(end))
+            && history.holds_of(task).any(|it| it.replica.is_some())
+            && task.completed.is_none_or(|it| it > end)
     };
     let tasks = Vec::from_iter(history.resources.iter().filter(has_escaped));
     let groups = BTreeSet::from_iter(tasks.iter().map(|it| history.group_of(it)));
@@ -235,7 +242,9 @@ pub fn tested(history: &History) -> Vec<String> {
         for kind in AT_POSITIONS {
             let [tested, untested] = positions(history, &name, &group, kind);
             let rare = group.iter().flat_map(|it| &it.rare_positions);
-            let rare = BTreeSet::from_iter(rare.filter(|it| !tested.contains(it)));
+            let rare = BTreeSet::from_iter(
+                rare.filter(|it| !tested.contains(it) && !untested.contains(it)),
+            );
             for (prefix, positions, suffix) in [
                 ("", tested, ""),
                 ("no ", untested, ""),

@@ -139,12 +139,33 @@ fn take(run: &mut Scenario, name: &str, replica: i64) {
 fn a_task_is_a_gap_unless_it_finishes_during_the_start_up() {
     let mut run = Scenario::default();
     take(&mut run, "baton.recipes/once/early/line", 1);
+    run.put("baton.recipes/once/early/result");
     run.history.start_up_end = Some(run.history.now);
     assert_eq!(coverage::task_gap(&run.history), None);
     take(&mut run, "baton.recipes/once/late/line", 1);
+    run.put("baton.recipes/once/late/result");
     assert_contains(
         &coverage::task_gap(&run.history).unwrap(),
         "because `baton.recipes/once/late/line` did not finish",
+    );
+}
+
+#[test]
+fn a_task_whose_hold_ends_without_a_result_has_not_finished() {
+    let mut run = Scenario::default();
+    take(&mut run, "baton.recipes/once/task/line", 1);
+    run.history.start_up_end = Some(run.history.now);
+    assert!(coverage::task_gap(&run.history).is_some());
+}
+
+#[test]
+fn a_rare_position_that_a_pause_has_hit_needs_a_kill_too() {
+    let mut run = partly_paused();
+    let lock = &mut run.history.resources[0];
+    lock.rare_positions = std::mem::take(&mut lock.positions);
+    assert_contains(
+        &coverage::gaps(&run.history, &Plan::new(1, &[]))[0],
+        "`l` had no kill before SQLite transaction 1:",
     );
 }
 
