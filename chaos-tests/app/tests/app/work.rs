@@ -175,6 +175,7 @@ fn a_standby_is_judged_by_its_effects_once_it_leads() {
         run.wait(30);
         assert_eq!(check(&run), 0);
         run.delete("l/2");
+        run.wait(2);
         run.report(run.history.holds.last().unwrap().token, phases);
         run.wait(30);
         assert_eq!(check(&run), violations);
