@@ -421,20 +421,18 @@ async fn hand_over(
 ) -> Result<Option<i64>, Error> {
     let id = RequestId::random();
     let request = || shared.client.hand_over(&handover.request, &id);
+    let is = |error: &Error, reason: Reason| match error {
+        Error::Client(error) => error.refusal().is_some_and(|it| it.has_reason(reason)),
+        _ => false,
+    };
     // Boxed to keep the task of every hold small.
     match Box::pin(shared.retry("hand over", request)).await {
         Ok(response) => return Ok(Some(response.fencing_token)),
         Err(Error::Client(error)) if needs_transactions(&shared.client, &error) => {}
-        Err(Error::Client(error)) => {
-            let is = |reason| error.refusal().is_some_and(|it| it.has_reason(reason));
-            return if is(Reason::Conflict) {
-                Ok(None)
-            } else if is(Reason::NotHeld) || is(Reason::AlreadyApplied) {
-                Err(Error::lost(LossReason::Removed))
-            } else {
-                Err(Error::Client(error))
-            };
-        }
+        // Only the response is lost, and the failure branch below finds the successor's revision.
+        Err(error) if is(&error, Reason::AlreadyApplied) => {}
+        Err(error) if is(&error, Reason::Conflict) => return Ok(None),
+        Err(error) if is(&error, Reason::NotHeld) => return Err(Error::lost(LossReason::Removed)),
         Err(error) => return Err(error),
     }
     let mut at = None;
