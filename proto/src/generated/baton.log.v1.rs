@@ -195,7 +195,7 @@ pub struct RevokeToken {
     /// As in `AssignToken`.
     #[prost(bytes = "bytes", tag = "1")]
     pub token_hash: ::prost::bytes::Bytes,
-    /// As in `BindSession`, whose hash also covers the log index in the token.
+    /// The hash in a `BindSession` of 0.1.5, which also covers the log index in the token.
     #[prost(bytes = "bytes", tag = "2")]
     pub binding_hash: ::prost::bytes::Bytes,
 }
