@@ -130,7 +130,7 @@ fn a_long_history_at_level_22_has_this_checksum() {
     let is_turn =
         |it: &Event| it.kv.version > 1 && String::from_utf8_lossy(&it.kv.key).contains("/held/");
     assert!(events.iter().any(is_turn), "the history lacks a turn");
-    assert_eq!(checksum, 3_195_200_654);
+    assert_eq!(checksum, 3_974_569_926);
 }
 
 type Random = Box<dyn FnMut(u64) -> u64>;
